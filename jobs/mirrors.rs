@@ -29,7 +29,7 @@ pub use self::in_broker::run_in_broker;
 pub use self::pages::MirrorPages;
 pub(crate) use self::peers::differing_file;
 pub use self::process::{run_into_kafka, run_into_logferry};
-pub(crate) use self::report::ALERT_STATES;
+pub(crate) use self::report::{CONFLICTING, INCOMPLETE, ORPHANED};
 pub(crate) use self::section::mistakes;
 pub use self::section::{AdminSection, MirrorSettings, TargetSection};
 pub(crate) use self::standby::election_group;

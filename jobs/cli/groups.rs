@@ -108,10 +108,20 @@ async fn delete(client: &Client, group: &str, change: ExecuteFlag, json: bool) -
 }
 
 async fn existing(client: &Client, group: &str) -> Result<GroupDescription, Failure> {
-    client
-        .describe_group(group)
-        .await?
-        .ok_or_else(|| unknown(group))
+    if let Some(described) = client.describe_group(group).await? {
+        return Ok(described);
+    }
+
+    let (listed, _) = client.listed_groups().await?;
+    if listed
+        .iter()
+        .any(|one| one.group == group && one.is_share_group)
+    {
+        let problem =
+            format!("group `{group}` is a share group, which logferry cannot describe or change");
+        return Err(Failure::usage(problem).try_this("use Kafka's kafka-share-groups.sh"));
+    }
+    Err(unknown(group))
 }
 
 fn unknown(group: &str) -> Failure {

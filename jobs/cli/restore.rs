@@ -14,7 +14,7 @@ use broker_client::protocol::record::Compression;
 use bytesize::ByteSize;
 use clap::Args;
 use jiff::Timestamp;
-use loader_dataset::topic_states::is_of_registry;
+use loader_dataset::topic_states::{MissedDeletes, is_of_registry};
 use loader_job::failure::Outcome;
 use loader_job::text::counted;
 use loader_job::{Failure, Job, RunNumber, Worst};
@@ -22,6 +22,7 @@ use loader_pipeline::dataset::OpenDataset;
 use loader_pipeline::job::clients::client_config;
 use loader_pipeline::job::placeholders::placeholder;
 use loader_pipeline::maintenance::restore::{Backup, MissingRecords, RecordSelection};
+use loader_pipeline::run::targets::Target;
 use logferry_common::brokers::Brokers;
 use logferry_common::position::{next_millisecond, time_or_day};
 use logferry_common::stderr::warn;
@@ -92,6 +93,12 @@ struct Restored {
     ends: Vec<i64>,
     /// The value of `source.continues_cluster` that the job needs to go on with this topic.
     continues_cluster: Option<String>,
+    /// The cluster from which a mirror has filled the topic.
+    copied_from: Option<String>,
+    /// True if it is that cluster's copy again.
+    is_copy: bool,
+    /// The keys that get a tombstone which the backup has missed.
+    missed_deletes: usize,
     #[serde(flatten)]
     missing: MissingRecords,
 }
@@ -102,6 +109,8 @@ struct Summary {
     worst: Worst,
     /// The clusters that the destination now continues.
     old_clusters: BTreeSet<String>,
+    /// The sentences that name share groups. Every dataset has one.
+    omitted_share_groups: BTreeSet<String>,
 }
 
 impl Restore {
@@ -142,7 +151,15 @@ impl Restore {
             job.config.source.retry_deadline.as_duration(),
         )
         .await?;
+
         let mut summary = Summary::default();
+        self.find_obstacles(&datasets, &destination, &mut summary.worst)
+            .await?;
+        if summary.worst.failure().is_some() {
+            warn("nothing was restored; --topic restores a single topic");
+            return summary.worst.outcome();
+        }
+
         for (target, dataset) in &datasets {
             let restored =
                 self.restore(&job, &target.location, dataset, &destination, &mut summary);
@@ -150,6 +167,9 @@ impl Restore {
                 let failure = failure.concerning(format!("cannot restore {}", target.location));
                 summary.worst.add(Err(failure));
             }
+        }
+        for omission in &summary.omitted_share_groups {
+            warn(omission);
         }
         if !self.json && !self.change.dry_run {
             out::lines(summary.old_clusters.iter().map(|id| {
@@ -159,6 +179,37 @@ impl Restore {
             }))?;
         }
         summary.worst.outcome()
+    }
+
+    /// Adds a failure for each topic that is in the way. Records that return without their schemas, or without the topics
+    /// that they belong with, would pass for a working cluster.
+    async fn find_obstacles(
+        &self,
+        datasets: &[(Target, OpenDataset)],
+        destination: &Destination<'_>,
+        worst: &mut Worst,
+    ) -> Result<(), Failure> {
+        let topics: usize = datasets.iter().map(|(target, _)| target.topics.len()).sum();
+        if self.topic.is_some() || self.into.is_some() || (topics < 2 && datasets.len() < 2) {
+            return Ok(());
+        }
+        for (target, dataset) in datasets {
+            if !target.topics.is_empty() && !destination.has_any(&target.topics).await? {
+                continue;
+            }
+            // The restore itself reports a dataset that cannot be read, and goes on with the others.
+            let Ok(backup) = Backup::open(dataset, self.selection()).await else {
+                continue;
+            };
+            for topic in &backup.topics {
+                if let Some(failure) = Box::pin(destination.obstacle(&backup, topic)).await {
+                    worst.add(Err(
+                        failure.concerning(format!("cannot restore {}", topic.name))
+                    ));
+                }
+            }
+        }
+        Ok(())
     }
 
     fn selection(&self) -> RecordSelection {
@@ -178,6 +229,22 @@ impl Restore {
                     .try_this("choose one with --topic"),
             ),
             false => Ok(()),
+        }
+    }
+
+    fn warn_of_lacks(&self, location: &str, backup: &Backup) {
+        warn_of_missing(location, backup.missing);
+        if backup.first_run() > self.from_run {
+            warn(&format!(
+                "the topic of {location} was recreated, so the records before {} are left out; to restore them, add --topic, --into and --to-run {}",
+                backup.first_run().directory(),
+                backup.first_run().0.saturating_sub(1)
+            ));
+        }
+        for omission in &backup.omissions {
+            warn(&format!(
+                "{location} may lack settings or groups, or have old ones: {omission}"
+            ));
         }
     }
 
@@ -201,19 +268,10 @@ impl Restore {
                 .try_this("`logferry status JOB` lists its topics"));
         }
         self.require_one_name(topics.len())?;
-        warn_of_missing(location, backup.missing);
-        if backup.first_run() > self.from_run {
-            warn(&format!(
-                "the topic of {location} was recreated, so the records before {} are left out; to restore them, add --topic, --into and --to-run {}",
-                backup.first_run().directory(),
-                backup.first_run().0.saturating_sub(1)
-            ));
-        }
-        for omission in &backup.omissions {
-            warn(&format!(
-                "{location} may lack settings or groups, or have old ones: {omission}"
-            ));
-        }
+        self.warn_of_lacks(location, &backup);
+        summary
+            .omitted_share_groups
+            .extend(backup.omitted_share_groups.clone());
 
         topics.sort_by_key(|topic| !is_of_registry(&topic.name));
         for topic in topics {
@@ -246,6 +304,13 @@ impl Restore {
                 keeps_offsets: destination.keeps_offsets,
                 ends: topic.ends.clone(),
                 continues_cluster,
+                copied_from: topic
+                    .state
+                    .as_ref()
+                    .and_then(|state| Some(state.copy.as_ref()?.source.clone()))
+                    .filter(|_| self.into.is_none()),
+                is_copy: destination.copy_of(topic).is_some(),
+                missed_deletes: topic.missed_deletes().map(MissedDeletes::count).sum(),
                 missing: backup.missing,
             };
             match self.json {
@@ -300,6 +365,16 @@ impl Restored {
             return lines;
         }
 
+        if self.missed_deletes > 0 {
+            let keys = counted(self.missed_deletes, "key");
+            lines.push(format!(
+                "  with new tombstones for {keys}, whose own were compacted away before the backup"
+            ));
+        }
+        lines.extend(self.copied_from.iter().map(|source| match self.is_copy {
+            true => format!("  it is a copy of cluster {source} again; start its mirror, or run `logferry mirror promote {topic}`"),
+            false => format!("  it was a copy of cluster {source}, but no mirror can continue it in this cluster"),
+        }));
         if !filled.restores_settings {
             lines.push("  it keeps its records for ever; its settings are not restored".to_owned());
             if filled.placed.groups.is_empty() {

@@ -10,21 +10,11 @@ use mirror_targets::Naming as _;
 use super::ConfiguredMirror;
 
 /// The state of a partition that is copied, but has lost records that no operator has confirmed.
-const INCOMPLETE: &str = "incomplete";
+pub(crate) const INCOMPLETE: &str = "incomplete";
 /// The state of a partition that is copied, while the mirrors' files or the copy disagree on the retention.
-const CONFLICTING: &str = "conflicting";
+pub(crate) const CONFLICTING: &str = "conflicting";
 /// The state of a partition whose topic was deleted at the source.
-const ORPHANED: &str = "orphaned";
-
-/// The states of a partition that need attention.
-pub(crate) const ALERT_STATES: [&str; 6] = [
-    "stopped",
-    "retrying",
-    "paused",
-    INCOMPLETE,
-    CONFLICTING,
-    ORPHANED,
-];
+pub(crate) const ORPHANED: &str = "orphaned";
 
 impl ConfiguredMirror {
     /// Builds the report, under the names of the copies. `now_ms` is the wall clock.

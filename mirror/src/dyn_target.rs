@@ -49,10 +49,11 @@ pub(crate) trait AnyTarget: Send + Sync {
         offset: i64,
     ) -> TargetFuture<'a, Option<RecordBatch>>;
     fn id_of_copy<'a>(&'a self, topic: &'a TopicName) -> TargetFuture<'a, Option<TopicId>>;
-    fn advance_group<'a>(
+    fn move_group<'a>(
         &'a self,
         group: &'a str,
         offsets: &'a GroupOffsets,
+        own_metadata: &'a [String],
     ) -> TargetFuture<'a, bool>;
 }
 
@@ -140,12 +141,13 @@ impl<T: Target> AnyTarget for Arc<T> {
         Box::pin(T::id_of_copy(self, topic))
     }
 
-    fn advance_group<'a>(
+    fn move_group<'a>(
         &'a self,
         group: &'a str,
         offsets: &'a GroupOffsets,
+        own_metadata: &'a [String],
     ) -> TargetFuture<'a, bool> {
-        Box::pin(T::advance_group(self, group, offsets))
+        Box::pin(T::move_group(self, group, offsets, own_metadata))
     }
 }
 

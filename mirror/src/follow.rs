@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use broker_client::TopicSetting;
 use broker_client::protocol::copies::{CopyGap, CopyGaps};
 use broker_client::protocol::topic_settings::{
-    MIRROR_ACCEPT_GAPS, MIRROR_ACCEPTED_ENDS, MIRROR_GAPS, MIRROR_WRITER, mirror_writer,
+    INHERITED_PREFIX, MIRROR_ACCEPT_GAPS, MIRROR_ACCEPTED_ENDS, MIRROR_GAPS, MIRROR_WRITER,
+    mirror_writer,
 };
 
 use crate::cycles::refuse_circles;
@@ -85,6 +86,7 @@ impl FollowRequest {
         followed
             .left_out
             .retain(|message| !message.starts_with(MIRROR_WRITER));
+        condense_inherited(&mut followed.left_out);
 
         // The fetchers consult the notes, and get the partitions only after this.
         context.board.update_notes(&name, |notes| {
@@ -95,6 +97,16 @@ impl FollowRequest {
             }
         });
         Ok(followed)
+    }
+}
+
+/// Replaces the messages of a target before 0.11.0, which refuses each inherited setting, by one.
+fn condense_inherited(left_out: &mut Vec<String>) {
+    let count = left_out.len();
+    left_out.retain(|message| !message.starts_with(INHERITED_PREFIX));
+    if left_out.len() < count {
+        let message = "the settings that the topic inherits from its brokers (upgrade the target)";
+        left_out.push(message.to_owned());
     }
 }
 

@@ -1,7 +1,8 @@
 //! Syncs consumer group offsets from the source to the copy, so that consumers can fail over.
 //!
-//! Offsets move only forwards, only for groups without members at the target, and only within the copied
-//! range. A consumer that moves may reread records but misses none. Offsets of other topics are not synced.
+//! Offsets move only for groups without members at the target, and only within the copied range. They follow a rewind
+//! at the source, but never take back a commit that was made at the target. A consumer that moves may reread records but
+//! misses none. Offsets of other topics are not synced.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -30,6 +31,10 @@ const RENEWED: Duration = Duration::from_secs(300);
 const MAX_CONCURRENT_GROUPS: usize = 16;
 /// The group that stores the positions of copies in Kafka clusters. It is never synced.
 pub const OWN_GROUP: &str = broker_client::protocol::topic_settings::MIRROR_GROUP;
+
+/// The metadata by which any later mirror knows a synced commit. Kafka Streams decodes metadata as base64, so it is valid as
+/// that.
+const SYNCED_MARK: &str = "logferry";
 
 /// Syncs the groups that match a pattern, until dropped.
 pub(crate) async fn run_sync(context: &MirrorContext, wanted: &[String], interval: Duration) {
@@ -126,12 +131,16 @@ impl GroupSync<'_> {
             let offset = committed.offset.min(copy.log_end_offset);
             // A copy may have higher leader epochs, which a consumer would mistake for truncation.
             let leader_epoch = None;
+            let metadata = match committed.metadata.is_empty() {
+                true => SYNCED_MARK.to_owned(),
+                false => committed.metadata,
+            };
             (copy.state == State::Following).then_some((
                 id,
                 CommittedOffset {
                     offset,
                     leader_epoch,
-                    ..committed
+                    metadata,
                 },
             ))
         });
@@ -147,8 +156,46 @@ impl GroupSync<'_> {
         if copied.is_empty() || settled.is_some_and(is_settled) {
             return Ok(None);
         }
-        let advanced = self.context.target.advance_group(group, &copied).await;
+
+        let own = own_metadata(settled.map(|(before, _)| before), &copied);
+        let advanced = self.context.target.move_group(group, &copied, &own).await;
         let advanced = advanced.map_err(|error: TargetError| error.to_string())?;
         Ok(advanced.then_some(copied))
+    }
+}
+
+/// Returns the metadata of the commits at the target that are the mirror's own.
+///
+/// A consumer's metadata leaves no room for the mark. Such a commit is known only to the mirror that has made it, and counts
+/// only if the source has gone back from it, because a consumer at the target may write the same text.
+fn own_metadata(before: Option<&GroupOffsets>, now: &GroupOffsets) -> Vec<String> {
+    let rewound = before
+        .into_iter()
+        .flatten()
+        .filter(|(id, earlier)| now.get(id).is_some_and(|now| now.offset < earlier.offset));
+    let texts = rewound.map(|(_, earlier)| earlier.metadata.clone());
+    texts.chain([SYNCED_MARK.to_owned()]).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_metadata_of_a_consumer_marks_a_synced_commit_only_after_a_rewind() {
+        let at = |offset, metadata: &str| {
+            let commit = CommittedOffset {
+                offset,
+                leader_epoch: None,
+                metadata: metadata.to_owned(),
+            };
+            GroupOffsets::from([(("views".parse().unwrap(), 0), commit)])
+        };
+        let before = at(100, "AgAA");
+        assert_eq!(own_metadata(Some(&before), &at(120, "AgAB")), [SYNCED_MARK]);
+        assert_eq!(
+            own_metadata(Some(&before), &at(10, SYNCED_MARK)),
+            ["AgAA", SYNCED_MARK]
+        );
     }
 }

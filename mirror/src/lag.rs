@@ -67,7 +67,7 @@ async fn commit_stalled_ends(context: &MirrorContext) {
         }
     }
     if !notes.is_empty()
-        && let Err(error) = context.target.advance_group(OWN_GROUP, &notes).await
+        && let Err(error) = context.target.move_group(OWN_GROUP, &notes, &[]).await
     {
         tracing::debug!(%error, "cannot note the source's end offsets at the target");
     }

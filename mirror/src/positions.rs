@@ -12,6 +12,7 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
+use broker_client::description::TopicDescription;
 use broker_client::protocol::ErrorCode;
 use broker_client::protocol::ids::{TopicId, TopicName};
 use broker_client::protocol::topic_settings::MIRROR_GAPS;
@@ -27,6 +28,7 @@ use crate::dyn_target::TargetPartition;
 use crate::error::PartitionError;
 use crate::fetcher::MirrorContext;
 use crate::partition::{FETCH_BYTES, MirroredPartition};
+use crate::recreation::continues_restored;
 use crate::target::Standing;
 use crate::topic::Leader;
 
@@ -272,7 +274,8 @@ async fn check_resumable(
         return skip(context, copy, start..log_end?).await;
     }
     if end.as_ref().is_ok_and(|end| *end >= position)
-        || last_batch_matches(context, copy, log_end?).await?
+        || last_batch_matches(context, copy, log_end.clone()?).await?
+        || continues_restored(context, copy, log_end?).await?
     {
         return Ok(());
     }
@@ -287,8 +290,8 @@ async fn check_resumable(
     })
 }
 
-/// Skips records that the source deleted before they were copied, if the copy accepts gaps. The next batch
-/// determines the exact offset, because it may begin before the source's log does.
+/// Skips records that the source deleted before they were copied, if the copy accepts gaps or an application has purged
+/// them. The next batch determines the exact offset, because it may begin before the source's log does.
 async fn skip(
     context: &MirrorContext,
     copy: &mut MirroredPartition,
@@ -296,18 +299,19 @@ async fn skip(
 ) -> Result<(), PartitionError> {
     let start = source.start;
     let (topic, partition, position) = (&copy.topic, copy.partition, copy.position);
-    if !context.target.accepts_gaps(topic).await? {
+    if context.target.accepts_gaps(topic).await? {
+        warn!(%topic, partition, position, start, "records were deleted at the source before they were copied; \
+            the copy accepts gaps and continues after them");
+        context
+            .board
+            .update_notes(topic, |notes| notes.may_have_gaps = true);
+    } else if !is_purged(context, topic).await? {
         return Err(PartitionError::Overtaken {
             start,
             position,
             keeps_offsets: context.target.keeps_offsets(),
         });
     }
-    warn!(%topic, partition, position, start, "records were deleted at the source before they were copied; \
-            the copy accepts gaps and continues after them");
-    context
-        .board
-        .update_notes(topic, |notes| notes.may_have_gaps = true);
 
     // An empty source sends no batch, and the copy would stay behind it. A target before 0.10.0 can only wait for one.
     if source.is_empty() {
@@ -323,4 +327,12 @@ async fn skip(
     copy.place.note(|status| status.log_end_offset = start);
     (copy.position, copy.skips) = (start, true);
     Ok(())
+}
+
+/// Returns true if an application purges the source's topic. A mirror without `sync_configs` may not be allowed to know.
+async fn is_purged(context: &MirrorContext, topic: &TopicName) -> Result<bool, PartitionError> {
+    match context.client.topic_settings(topic).await {
+        Err(error) if error.is_denied() => Ok(false),
+        settings => Ok(TopicDescription::new(topic, &settings?).is_purged()),
+    }
 }

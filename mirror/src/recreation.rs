@@ -1,12 +1,14 @@
 //! Notices a recreated topic at a source that is asked by name, by comparing the copy's last record with the source's.
 //!
 //! While the answers for a partition follow each other closely, its deletion shows as an error. After any longer
-//! interval, the topic may have been recreated and refilled past the copy's end.
+//! interval, the topic may have been recreated and refilled past the copy's end. The same comparison vouches for a
+//! restored copy.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use broker_client::RecordMatch;
+use broker_client::description::TopicDescription;
 use broker_client::protocol::messages::FetchResponse;
 use broker_client::protocol::record::RecordFingerprint;
 use broker_follow::{Lane, Sink as _, Slot};
@@ -90,6 +92,29 @@ async fn require_same_log(
         });
     }
     Ok(())
+}
+
+/// Returns true if a copy ends where a restore has left it, and the source, whose log ends at `source_end`, goes on from there.
+/// A restore builds new batches, so neither their checksums nor their leader epochs need be the source's.
+pub(crate) async fn continues_restored(
+    context: &MirrorContext,
+    copy: &MirroredPartition,
+    source_end: i64,
+) -> Result<bool, PartitionError> {
+    let settings = context.target.settings_of_copy(&copy.topic).await?;
+    let settings = settings.unwrap_or_default();
+    let restored_end = TopicDescription::new(&copy.topic, &settings).restored_end(copy.partition);
+    if restored_end != copy.position || source_end < copy.position {
+        return Ok(false);
+    }
+
+    let Some(last) = last_record(context, copy).await? else {
+        return Ok(true);
+    };
+    let found = context
+        .client
+        .match_record(&copy.topic, copy.partition, last);
+    Ok(found.await? != RecordMatch::Different)
 }
 
 async fn last_record(

@@ -6,8 +6,9 @@
 use std::time::Duration;
 
 use broker_client::TopicSetting;
+use broker_client::protocol::ids::TopicName;
 use broker_client::protocol::topic_settings::{
-    COPY_RETENTION, MIRROR_RETENTION, MIRROR_WRITER, mirror_writer,
+    COPY_RETENTION, INHERITED_PREFIX, MIRROR_RETENTION, MIRROR_WRITER, mirror_writer,
 };
 use broker_common::quantity::Period;
 
@@ -25,6 +26,7 @@ impl LongerRetention {
     /// Compares a copy with the settings that a mirror would derive from its source's.
     #[must_use]
     pub fn of_source(
+        topic: &TopicName,
         copy: &[TopicSetting],
         source: &[TopicSetting],
         follow_log_start: bool,
@@ -32,7 +34,7 @@ impl LongerRetention {
     ) -> Option<Self> {
         Self::find(
             copy,
-            &settings::of_copy(source, follow_log_start, retention),
+            &settings::of_copy(topic, source, follow_log_start, retention),
         )
     }
 
@@ -70,7 +72,9 @@ impl LongerRetention {
 
     /// Replaces the retention among the `wanted` settings.
     pub(crate) fn apply_to(&self, wanted: &mut Vec<(String, String)>) {
-        wanted.retain(|(name, _)| !COPY_RETENTION.contains(&name.as_str()));
+        wanted.retain(|(name, _)| {
+            !COPY_RETENTION.contains(&name.strip_prefix(INHERITED_PREFIX).unwrap_or(name))
+        });
         wanted.extend_from_slice(&self.settings);
     }
 
@@ -108,15 +112,20 @@ struct RetentionLimits {
 impl RetentionLimits {
     fn of(settings: &[(String, String)], defaults: &[(String, String)]) -> Self {
         let of_source = value_in(settings, MIRROR_RETENTION);
-        let limit = |name: &str| {
-            let text = match of_source {
-                Some(pairs) => pairs
-                    .split(',')
-                    .find_map(|pair| pair.strip_prefix(name)?.strip_prefix('=')),
-                None => value_in(settings, name).or_else(|| value_in(defaults, name)),
-            };
+        let parse = |text: Option<&str>| {
             let limit: i64 = text?.parse().ok()?;
             Some(if limit < 0 { UNLIMITED } else { limit })
+        };
+        let limit = |name: &str| match of_source {
+            Some(pairs) => parse(
+                pairs
+                    .split(',')
+                    .find_map(|pair| pair.strip_prefix(name)?.strip_prefix('=')),
+            ),
+            None => parse(value_in(settings, name)).or_else(|| {
+                let inherited = value_in(settings, &format!("{INHERITED_PREFIX}{name}"));
+                parse(inherited).max(parse(value_in(defaults, name)))
+            }),
         };
         Self {
             follows_source: of_source.is_some(),
@@ -158,7 +167,15 @@ mod tests {
 
     fn settings_of((follows, days): File) -> Vec<(String, String)> {
         let retention = days.map(|days| Duration::from_hours(24 * days));
-        settings::of_copy(&described(&[]), follows, retention)
+        let mut settings = settings::of_copy(
+            &"views".parse().unwrap(),
+            &described(&[]),
+            follows,
+            retention,
+        );
+        // Both clusters have the same defaults, so the copy stores none of them.
+        settings.retain(|(name, _)| !name.starts_with(INHERITED_PREFIX));
+        settings
     }
 
     #[test]

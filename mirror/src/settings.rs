@@ -1,6 +1,7 @@
 //! Derives a copy's settings from its source topic.
 //!
-//! - Only topic-level settings are copied; each cluster keeps its own defaults.
+//! - The topic's own settings are copied. Those that it inherits are sent with a prefix, because only the target can compare
+//!   them with its own defaults.
 //! - Replication settings are omitted, because the target has its own replicas.
 //! - A copy that follows the source's log start has no retention limits, so it holds exactly the source's
 //!   records. The source's retention is recorded separately, in case the source is lost. Any other copy
@@ -8,12 +9,13 @@
 //! - An empty `cleanup.policy` keeps records forever. The copy then gets no retention limits either, because
 //!   a target may refuse the empty policy and fall back to deleting.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
+use broker_client::description::TopicDescription;
+use broker_client::protocol::ids::TopicName;
 use broker_client::protocol::topic_settings::{
-    CATCH_UP_RATE, MIRROR, MIRROR_ACCEPT_GAPS, MIRROR_ACCEPTED_ENDS, MIRROR_ORIGIN, MIRROR_PAUSED,
-    MIRROR_RETENTION, MIRROR_WRITER,
+    CATCH_UP_RATE, INHERITED_PREFIX, MIRROR, MIRROR_ACCEPT_GAPS, MIRROR_ACCEPTED_ENDS,
+    MIRROR_ORIGIN, MIRROR_PAUSED, MIRROR_RETENTION, MIRROR_WRITER,
 };
 use broker_client::{Retention, TopicSetting};
 
@@ -46,15 +48,15 @@ pub fn is_clusters_own(name: &str) -> bool {
 
 /// The settings of a copy whose source has these.
 pub(crate) fn of_copy(
+    topic: &TopicName,
     source: &[TopicSetting],
     follow_log_start: bool,
     own_retention: Option<Duration>,
 ) -> Vec<(String, String)> {
-    let own = source
-        .iter()
-        .filter(|setting| setting.set && !is_clusters_own(&setting.name));
-    let own = own.filter_map(|setting| Some((setting.name.clone(), setting.value.clone()?)));
-    let mut kept: BTreeMap<String, String> = own.collect();
+    let description = TopicDescription::new(topic, source);
+    let mut kept = description.own_settings();
+    kept.retain(|name, _| !is_clusters_own(name));
+
     if follow_log_start {
         kept.insert(MIRROR_RETENTION.to_owned(), retention(source));
     }
@@ -62,6 +64,12 @@ pub(crate) fn of_copy(
         kept.extend(RETENTION.map(|name| (name.to_owned(), "-1".to_owned())));
     }
     kept.extend(own_retention.map(|age| ("retention.ms".to_owned(), age.as_millis().to_string())));
+
+    for (name, value) in description.inherited_settings() {
+        if !kept.contains_key(&name) {
+            kept.insert(format!("{INHERITED_PREFIX}{name}"), value);
+        }
+    }
     kept.into_iter().collect()
 }
 
@@ -111,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn a_copy_has_what_the_topic_sets_and_nothing_about_replicas() {
+    fn a_copy_has_the_settings_in_effect_but_none_about_replicas_or_disks() {
         let setting = |name: &str, value: &str, set| TopicSetting {
             name: name.to_owned(),
             value: Some(value.to_owned()),
@@ -121,19 +129,26 @@ mod tests {
             setting("max.message.bytes", "5000000", true),
             setting("retention.ms", "1000", true),
             setting("min.insync.replicas", "2", true),
-            setting("segment.bytes", "1073741824", false),
+            setting("segment.bytes", "7", false),
+            setting("flush.ms", "7", false),
         ];
+        let topic = "views".parse().unwrap();
         let pairs = |pairs: &[(&str, &str)]| -> Vec<(String, String)> {
             let owned = |(name, value): &(&str, &str)| ((*name).to_owned(), (*value).to_owned());
             pairs.iter().map(owned).collect()
         };
         assert_eq!(
-            of_copy(&source, false, None),
-            pairs(&[("max.message.bytes", "5000000"), ("retention.ms", "1000")])
+            of_copy(&topic, &source, false, None),
+            pairs(&[
+                ("logferry.inherited.segment.bytes", "7"),
+                ("max.message.bytes", "5000000"),
+                ("retention.ms", "1000")
+            ])
         );
         assert_eq!(
-            of_copy(&source, true, None),
+            of_copy(&topic, &source, true, None),
             pairs(&[
+                ("logferry.inherited.segment.bytes", "7"),
                 ("logferry.mirror.retention", "retention.ms=1000"),
                 ("max.message.bytes", "5000000"),
                 ("retention.bytes", "-1"),

@@ -243,6 +243,20 @@ pub trait Target: Clone + Send + Sync + 'static {
         offsets: &GroupOffsets,
     ) -> impl Future<Output = Result<bool, TargetError>> + Send;
 
+    /// Like [`Target::advance_group`], but also moves the group back from a commit that has one of the texts in
+    /// `own_metadata`, by which the mirror knows its own commits. By default it only advances.
+    ///
+    /// # Errors
+    /// See [`Target::advance_group`].
+    fn move_group(
+        &self,
+        group: &str,
+        offsets: &GroupOffsets,
+        _own_metadata: &[String],
+    ) -> impl Future<Output = Result<bool, TargetError>> + Send {
+        self.advance_group(group, offsets)
+    }
+
     /// Deletes the records before an offset.
     ///
     /// # Errors

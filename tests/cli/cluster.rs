@@ -1,6 +1,7 @@
 //! `logferry cluster`, and a load from a cluster, by the steps of `docs/reference/cluster.md`.
 
 mod backup;
+mod clients;
 mod copies;
 mod credentials;
 mod disk_moves;
@@ -8,11 +9,13 @@ mod disks;
 mod losses;
 mod migration;
 mod mirror_maker;
+mod moved_source;
 mod moves;
 mod rebuild;
 mod registries;
 mod retention;
 mod standby;
+mod synced_groups;
 mod year;
 
 use std::io::Write as _;

@@ -2,6 +2,7 @@
 
 #![expect(
     clippy::unwrap_used,
+    clippy::indexing_slicing,
     reason = "a test fails by panicking, in its helpers too"
 )]
 
@@ -11,6 +12,9 @@ mod config;
 mod operator;
 mod output;
 mod produce;
+#[path = "../e2e/rng.rs"]
+#[expect(dead_code, reason = "these tests use a part of it")]
+mod rng;
 
 use std::net::{TcpListener, TcpStream};
 use std::path::Path;

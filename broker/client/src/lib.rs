@@ -36,6 +36,7 @@
 //! - `metadata`, `pool`, `single_flight`, `connection`, `backoff`, `tls`, `sasl`: leaders, connections, retries,
 //!   security.
 //! - `manage`: groups, disks, ACLs, quotas, users and transactions for operators; the lists that ACLs may shorten.
+//! - `description`, `retention`, `origin`: a topic's nature, as its settings show it.
 //! - `peer`, `replicas`, `zookeeper`: requests between brokers; reassignments; sessions, and the paper's consumers.
 
 mod aborted;
@@ -49,6 +50,8 @@ mod client;
 mod config;
 mod connection;
 pub mod consumer;
+#[doc(hidden)]
+pub mod description;
 mod error;
 mod fetch;
 mod fetch_size;

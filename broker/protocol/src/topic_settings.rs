@@ -58,5 +58,9 @@ pub const RESTORED_FIRST_RUN: &str = "logferry.restored.first.run";
 /// The start of the value of [`MIRROR`] while a topic is being restored.
 pub const RESTORE_SOURCE_PREFIX: &str = "dataset:";
 
+/// The prefix with which a mirror sends a setting that its source topic only inherits. The target compares the value with
+/// its own default, and stores it under the plain name if necessary.
+pub const INHERITED_PREFIX: &str = "logferry.inherited.";
+
 /// The broker setting, not a topic's, that reports `min_free_bytes`.
 pub const MIN_FREE_BYTES: &str = "logferry.min.free.bytes";

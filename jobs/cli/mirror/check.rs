@@ -209,6 +209,7 @@ impl ConnectedSource {
             return Ok(());
         }
         let longer = LongerRetention::of_source(
+            topic,
             &target.client.topic_settings(copy).await?,
             &self.client.topic_settings(topic).await?,
             section.follows_source() && target.is_logferry,

@@ -1,8 +1,9 @@
 //! `logferry mirror demote`
 
+use broker_client::description::TopicDescription;
 use broker_client::protocol::ids::TopicName;
 use broker_client::protocol::topic_settings::MIRROR;
-use broker_client::{Client, IsolationLevel, OffsetSpec};
+use broker_client::{Client, IsolationLevel, OffsetSpec, RecordMatch};
 use clap::Args;
 use mirror::{LARGEST_BATCH, checksum_at};
 
@@ -102,6 +103,8 @@ async fn check_records(
 ) -> Result<(), Failure> {
     let partitions = existing(here, topic).await?.partitions;
     let partitions: Vec<i32> = partitions.iter().map(|one| one.partition).collect();
+    let settings = here.topic_settings(topic).await?;
+    let description = TopicDescription::new(topic, &settings);
     let isolation = IsolationLevel::ReadUncommitted;
     let logs = here.log_ranges(topic, &partitions, isolation).await?;
     let sources_ends = source.list_offsets(original, &partitions, OffsetSpec::Latest, isolation);
@@ -114,8 +117,19 @@ async fn check_records(
         let end = log.end;
         // A read beyond the source's end would block.
         let is_there = end <= sources_end
-            && checksum_at(here, topic, partition, end - 1).await?
-                == checksum_at(source, original, partition, end - 1).await?;
+            && if description.restored_end(partition) == end {
+                // A restore builds new batches, so only their records can be compared.
+                match here.fingerprint_at(topic, partition, end - 1).await? {
+                    Some(last) => {
+                        source.match_record(original, partition, last).await?
+                            != RecordMatch::Different
+                    }
+                    None => true,
+                }
+            } else {
+                checksum_at(here, topic, partition, end - 1).await?
+                    == checksum_at(source, original, partition, end - 1).await?
+            };
         if !is_there {
             let what = format!(
                 "{topic}-{partition} has records up to offset {} that the source does not have",

@@ -1,24 +1,27 @@
 //! `logferry mirror status`
 
+mod verdict;
+
 use std::path::PathBuf;
 use std::time::Duration;
 
 use broker_common::quantity::Period;
 use broker_registry::client::http_client;
 use clap::Args;
+use loader_job::HealthProblem;
 use loader_pipeline::error::Exit;
+use serde_json::json;
 use tokio::time::timeout;
 
 use crate::cli::out;
 use crate::cli::status::CRITICAL;
 use crate::config;
 use crate::failure::{Failure, Outcome};
-use crate::mirrors::ALERT_STATES;
 
 /// The timeout for the mirror process's response.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Show the progress of each partition, and the reason if one has stalled.
+/// Say whether the mirrors work, name each problem with its remedy, and show the progress of each partition.
 ///
 /// Queries the broker or `logferry mirror` process at the file's admin address (`broker.admin_listen` or
 /// `admin.listen`). Exits with 69 if the process does not respond.
@@ -26,45 +29,62 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 pub(super) struct MirrorStatus {
     /// Configuration file of the running process.
     file: PathBuf,
-    /// Print OK or CRITICAL, and exit with 2 if a partition needs attention or lags by more than this, such as 5m.
+    /// Print only the verdict, and exit with 2 on a critical problem or a lag above this, such as 5m.
     #[arg(long, value_name = "PERIOD")]
     max_lag: Option<Period>,
+    /// Print the verdict and the problems as JSON.
+    #[arg(long)]
+    json: bool,
 }
 
 impl MirrorStatus {
     pub(super) async fn run(self) -> Outcome {
-        if let Some(limit) = self.max_lag {
-            return self.judge(limit).await;
-        }
-        let text = self.page("mirrors").await?;
-        if text.is_empty() {
-            out::line("the process runs no mirrors")?;
-        } else {
-            out::lines(text.trim_end().lines())?;
-        }
-        Ok(None)
-    }
-
-    /// Prints a verdict for Nagios and its relatives.
-    async fn judge(&self, limit: Period) -> Outcome {
         // A process that has not reached its target has only empty metrics.
         let pages =
             async { Ok::<_, Failure>((self.page("mirrors").await?, self.page("metrics").await?)) };
         let (problems, lines) = match pages.await {
-            Ok((lines, metrics)) => (problems(&metrics, limit), lines),
-            Err(failure) => (vec![failure.line()], String::new()),
+            Ok((lines, metrics)) => (verdict::problems(&lines, &metrics, self.max_lag), lines),
+            Err(failure) if self.max_lag.is_some() => {
+                (vec![verdict::of_unreachable(&failure)], String::new())
+            }
+            Err(failure) => return Err(failure),
         };
-        if problems.is_empty() {
-            out::line("OK: every mirror copies within the limit, or stands by")?;
-            return Ok(None);
+
+        if self.json {
+            let severity = problems.iter().map(|problem| problem.severity).max();
+            out::json(&json!({"severity": severity, "problems": problems}))?;
+        } else {
+            self.print(&problems, &lines)?;
         }
-        out::line(&format!("CRITICAL: {}", problems.join("; ")))?;
-        // The first partition in each state gives the cause and the advice.
-        for state in ALERT_STATES {
-            let has_state = |line: &&str| line.split([' ', ',', ';']).nth(1) == Some(state);
-            out::lines(lines.lines().find(has_state))?;
+        let fails = self.max_lag.is_some() && problems.iter().any(HealthProblem::is_critical);
+        Ok(fails.then_some(CRITICAL))
+    }
+
+    fn print(&self, problems: &[HealthProblem], lines: &str) -> std::io::Result<()> {
+        // A monitor takes everything after a bar for performance data.
+        let line = |problem: &HealthProblem| problem.to_string().replace('|', "/");
+        let (critical, warnings): (Vec<_>, Vec<_>) =
+            problems.iter().partition(|problem| problem.is_critical());
+
+        out::line(&match critical.as_slice() {
+            [] if lines.is_empty() => "OK: the process runs no mirrors".to_owned(),
+            [] if self.max_lag.is_none() => "OK: every mirror copies, or stands by".to_owned(),
+            [] => "OK: every mirror copies within the limit, or stands by".to_owned(),
+            [only] => format!("CRITICAL: {}", line(only)),
+            [first, more @ ..] => format!("CRITICAL: {}; and {} more", line(first), more.len()),
+        })?;
+        out::lines(critical.into_iter().skip(1).map(line))?;
+        out::lines(
+            warnings
+                .into_iter()
+                .map(|problem| format!("warning: {}", line(problem))),
+        )?;
+
+        if self.max_lag.is_none() && !lines.is_empty() {
+            out::line("")?;
+            out::lines(lines.lines())?;
         }
-        Ok(Some(CRITICAL))
+        Ok(())
     }
 
     async fn page(&self, path: &str) -> Result<String, Failure> {
@@ -89,27 +109,6 @@ impl MirrorStatus {
         }
         Ok(text)
     }
-}
-
-/// Returns the alerts that a process's metrics raise.
-fn problems(metrics: &str, limit: Period) -> Vec<String> {
-    let above = |name: &str, most: f64| {
-        let value = metrics.lines().find_map(|line| {
-            line.strip_prefix("broker_mirror_")?
-                .strip_prefix(name)?
-                .strip_prefix(' ')
-        });
-        value?.parse::<f64>().ok().filter(|value| *value > most)
-    };
-    let sources = above("failing_sources", 0.0)
-        .map(|count| format!("mirrors without their source or their election: {count}"));
-    let halted = ALERT_STATES.map(|state| {
-        above(&format!("partitions{{state=\"{state}\"}}"), 0.0)
-            .map(|count| format!("{state} partitions: {count}"))
-    });
-    let lag = above("lag_seconds", limit.as_duration().as_secs_f64())
-        .map(|seconds| format!("the lag of {seconds:.0} s is above {limit}"));
-    [sources, lag].into_iter().chain(halted).flatten().collect()
 }
 
 /// Returns whether the process is ready, and one of its pages.

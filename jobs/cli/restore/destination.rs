@@ -9,11 +9,11 @@ use broker_client::Client;
 use broker_client::protocol::ids::{InvalidTopicName, TopicId, TopicName};
 use broker_client::protocol::record::Compression;
 use broker_client::protocol::topic_settings::{
-    MIRROR, RESTORE_SOURCE_PREFIX, RESTORED_ENDS, RESTORED_FIRST_RUN,
+    MIRROR, MIRROR_PAUSED, RESTORE_SOURCE_PREFIX, RESTORED_ENDS, RESTORED_FIRST_RUN,
 };
 use broker_registry::server::DEFAULT_TOPIC as REGISTRY_TOPIC;
 use futures::TryStreamExt;
-use loader_dataset::topic_states::TopicState;
+use loader_dataset::topic_states::{CopyState, TopicState};
 use loader_job::{Exit, Failure};
 use loader_pipeline::joined;
 use loader_pipeline::maintenance::restore::{ArchivedTopic, Backup};
@@ -55,6 +55,28 @@ pub(super) struct Filled {
     pub(super) placed: PlacedGroups,
 }
 
+/// The note by which a topic is known to be completely restored.
+struct Completion {
+    ends: String,
+    first_run: String,
+}
+
+impl Completion {
+    fn of(backup: &Backup, topic: &ArchivedTopic) -> Self {
+        Self {
+            ends: joined(&topic.ends, ","),
+            first_run: backup.first_run().0.to_string(),
+        }
+    }
+
+    fn settings(&self) -> [(&str, Option<&str>); 2] {
+        [
+            (RESTORED_ENDS, Some(&self.ends)),
+            (RESTORED_FIRST_RUN, Some(&self.first_run)),
+        ]
+    }
+}
+
 #[derive(Debug, Clone)]
 struct SameName;
 
@@ -84,6 +106,55 @@ impl<'a> Destination<'a> {
         })
     }
 
+    /// Returns true if the cluster has a topic of one of these names.
+    pub(super) async fn has_any(&self, names: &[TopicName]) -> Result<bool, Failure> {
+        let found = self.client.topics(Some(names)).await?;
+        Ok(found.iter().any(|topic| topic.error.is_none()))
+    }
+
+    /// Returns the reason for which another topic is in the way. Any other failure is left to [`Self::fill`].
+    pub(super) async fn obstacle(&self, backup: &Backup, topic: &ArchivedTopic) -> Option<Failure> {
+        let existing = ExistingTopic::find(&self.client, &topic.name)
+            .await
+            .ok()??;
+        let wanted = self.describe(backup, topic, &topic.name, Some(&existing));
+        let state = self.state_of(&existing, backup, topic, &wanted).await;
+        refusal(state.ok()?, &topic.name)
+    }
+
+    async fn state_of(
+        &self,
+        existing: &ExistingTopic,
+        backup: &Backup,
+        topic: &ArchivedTopic,
+        wanted: &SourceTopic,
+    ) -> Result<RestoreState, Failure> {
+        if self.is_original(existing, topic).await? {
+            return Ok(RestoreState::Original);
+        }
+        if self.keeps_offsets {
+            let source = self.copy_of(topic).map(|copy| copy.source.as_str());
+            let completion = Completion::of(backup, topic);
+            return existing
+                .state(&self.client, wanted, &completion.settings(), source)
+                .await;
+        }
+        Ok(match self.kafka(topic).check(wanted).await {
+            Err(TargetError::Refused(_)) => {
+                match existing.has_only_noops(&self.client, &wanted.name).await? {
+                    true => RestoreState::Empty,
+                    false => RestoreState::OtherTopic,
+                }
+            }
+            _ => RestoreState::Unfinished,
+        })
+    }
+
+    fn kafka(&self, topic: &ArchivedTopic) -> Kafka {
+        Kafka::new(&self.client, &self.cluster_id, &self.client, &SameName)
+            .with_exact_offsets(topic.group_offsets())
+    }
+
     pub(super) async fn fill(
         &self,
         backup: &Backup,
@@ -92,8 +163,6 @@ impl<'a> Destination<'a> {
     ) -> Result<Filled, Failure> {
         let existing = ExistingTopic::find(&self.client, name).await?;
         let wanted = self.describe(backup, topic, name, existing.as_ref());
-        let kafka = Kafka::new(&self.client, &self.cluster_id, &self.client, &SameName)
-            .with_exact_offsets(topic.group_offsets());
         let remote = Remote::new(
             self.client.clone(),
             self.cluster_id.clone(),
@@ -101,26 +170,14 @@ impl<'a> Destination<'a> {
             Ends::new(CancellationToken::new()),
         );
 
-        let ends = joined(&topic.ends, ",");
-        let first_run = backup.first_run().0.to_string();
-        let completion = [
-            (RESTORED_ENDS, Some(&*ends)),
-            (RESTORED_FIRST_RUN, Some(&*first_run)),
-        ];
-
         let state = match &existing {
             None => RestoreState::Unfinished,
-            Some(existing) if self.is_original(existing, topic).await? => RestoreState::Original,
-            Some(existing) if self.keeps_offsets => {
-                existing.state(&self.client, &wanted, &completion).await?
-            }
-            Some(_) => match kafka.check(&wanted).await {
-                Err(TargetError::Refused(_)) => RestoreState::OtherTopic,
-                _ => RestoreState::Unfinished,
-            },
+            Some(existing) => self.state_of(existing, backup, topic, &wanted).await?,
         };
+        if let Some(refusal) = refusal(state, name) {
+            return Err(refusal);
+        }
         match state {
-            RestoreState::OtherTopic => return Err(other_topic()),
             RestoreState::Original => return self.place_lost_groups(&remote, topic).await,
             RestoreState::Complete if self.options.change.dry_run => return Ok(Filled::default()),
             RestoreState::Complete => {
@@ -132,25 +189,72 @@ impl<'a> Destination<'a> {
                 });
             }
             _ if self.options.change.dry_run => return self.preview(backup, topic).await,
-            RestoreState::Empty | RestoreState::Unfinished => {}
+            _ => {}
         }
-        if let Some(empty) = existing.filter(|_| state == RestoreState::Empty)
+        let empty = existing.filter(|_| state == RestoreState::Empty);
+
+        if !self.keeps_offsets {
+            if let Some(empty) = empty {
+                self.client.delete_topic(name).await?;
+                empty.await_deletion(&self.client, name).await?;
+            }
+            return Box::pin(self.write(&self.kafka(topic), backup, topic, wanted)).await;
+        }
+
+        if let Some(empty) = empty
             && !empty.delete_if_empty(&self.client, &wanted).await?
         {
             return Err(other_topic());
         }
-
-        if !self.keeps_offsets {
-            return Box::pin(self.write(&kafka, backup, topic, wanted)).await;
-        }
         let filled = Box::pin(self.write(&remote, backup, topic, wanted)).await?;
-
-        // The topic opens to producers last. An open topic without the note of completion would be taken for another one.
-        self.client.alter_topic_config(name, &completion).await?;
-        self.client
-            .alter_topic_config(name, &[(MIRROR, None)])
-            .await?;
+        self.hand_over(backup, topic, name).await?;
         Ok(filled)
+    }
+
+    /// Opens a complete topic to its producers, or to its mirror.
+    async fn hand_over(
+        &self,
+        backup: &Backup,
+        topic: &ArchivedTopic,
+        name: &TopicName,
+    ) -> Result<(), Failure> {
+        // An open topic without the note of completion would be taken for another one.
+        let completion = Completion::of(backup, topic);
+        self.client
+            .alter_topic_config(name, &completion.settings())
+            .await?;
+
+        let Some(copy) = self.copy_of(topic) else {
+            return Ok(self
+                .client
+                .alter_topic_config(name, &[(MIRROR, None)])
+                .await?);
+        };
+        let source = [(MIRROR, Some(copy.source.as_str()))];
+        self.client
+            .alter_topic_config(name, &source)
+            .await
+            .map_err(|error| {
+                Failure::from(error)
+                    .concerning("cannot make it a copy again")
+                    .and_then_try(
+                        "upgrade brokers that are older than 0.11.0, and repeat the command",
+                    )
+            })?;
+
+        // Any earlier, the pause would stop a repeated restore.
+        if let Some(paused) = copy.settings.get(MIRROR_PAUSED) {
+            self.client
+                .alter_topic_config(name, &[(MIRROR_PAUSED, Some(paused))])
+                .await?;
+        }
+        Ok(())
+    }
+
+    /// Returns the state of a copy, if this restore makes it one again. No cluster has a copy of its own topic.
+    pub(super) fn copy_of<'t>(&self, topic: &'t ArchivedTopic) -> Option<&'t CopyState> {
+        let copy = self.recorded(topic)?.copy.as_ref()?;
+        (self.keeps_offsets && copy.source != self.cluster_id).then_some(copy)
     }
 
     /// Returns true if a backup's topic is still in the logferry cluster that it was loaded from.
@@ -210,7 +314,10 @@ impl<'a> Destination<'a> {
             } else {
                 &Kafka::FIXED_SETTINGS
             };
-            omitted_settings = settings::apply(&self.client, &name, &recorded, temporary).await?;
+            let inherited = self.recorded(topic).map(|state| state.inherited.clone());
+            let inherited = inherited.unwrap_or_default();
+            omitted_settings =
+                settings::apply(&self.client, &name, recorded, inherited, temporary).await?;
         }
         Ok(Filled {
             records: Some(records),
@@ -241,9 +348,14 @@ impl<'a> Destination<'a> {
     }
 
     fn settings_of(&self, topic: &ArchivedTopic) -> Option<BTreeMap<String, String>> {
-        let recorded = self
+        let mut recorded = self
             .recorded(topic)
             .and_then(|state| state.settings.clone());
+        if let Some((settings, copy)) = recorded.as_mut().zip(self.copy_of(topic)) {
+            settings.extend(copy.settings.clone());
+            settings.remove(MIRROR_PAUSED);
+        }
+
         let name = self.options.into.as_ref().unwrap_or(&topic.name);
         match recorded {
             // No registry starts on a topic that deletes old records.
@@ -318,6 +430,24 @@ impl<'a> Destination<'a> {
                 .max(present_partitions),
             settings: Some(settings.into_iter().collect()),
         }
+    }
+}
+
+fn refusal(state: RestoreState, name: &TopicName) -> Option<Failure> {
+    match state {
+        RestoreState::OtherTopic => Some(other_topic()),
+        RestoreState::NewCopy => Some(
+            Failure::usage(
+                "its mirror has begun a new copy, which lacks what the source has deleted",
+            )
+            .try_this(format!(
+                "stop the mirror, run `logferry topics delete {name}`, and repeat the command"
+            )),
+        ),
+        RestoreState::Empty
+        | RestoreState::Unfinished
+        | RestoreState::Complete
+        | RestoreState::Original => None,
     }
 }
 

@@ -6,11 +6,13 @@ use std::time::Duration;
 use anyhow::anyhow;
 use broker_client::protocol::ErrorCode;
 use broker_client::protocol::ids::{TopicId, TopicName};
+use broker_client::protocol::record::Record;
 use broker_client::protocol::topic_settings::{MIRROR, RESTORED_ENDS};
-use broker_client::{Client, IsolationLevel, TopicSetting};
+use broker_client::{Client, FetchOptions, IsolationLevel, TopicSetting};
+use loader_dataset::topic_states::is_of_registry;
 use loader_job::{Exit, Failure};
 use loader_pipeline::maintenance::restore::ArchivedTopic;
-use mirror::SourceTopic;
+use mirror::{LARGEST_BATCH, SourceTopic};
 
 /// The pause between two looks at a deleted topic, and the most looks.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -19,12 +21,14 @@ const MAX_POLLS: usize = 200;
 /// The progress of this restore in the destination topic.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum RestoreState {
-    /// The topic is another one, but has never had a record.
+    /// The topic is another one, but has never had a record that matters.
     Empty,
     Unfinished,
     Complete,
     /// The topic is the one that the backup was loaded from, and each partition reaches the backup's end.
     Original,
+    /// A mirror has made the copy anew before the restore could.
+    NewCopy,
     OtherTopic,
 }
 
@@ -55,12 +59,14 @@ impl ExistingTopic {
         }
     }
 
-    /// Judges a topic of a logferry broker. `completion` has the settings with which this restore ends.
+    /// Judges a topic of a logferry broker. `completion` has the settings with which this restore ends, and `copied_from`
+    /// the source of the copy that it then is.
     pub(super) async fn state(
         &self,
         client: &Client,
         wanted: &SourceTopic,
         completion: &[(&str, Option<&str>)],
+        copied_from: Option<&str>,
     ) -> Result<RestoreState, Failure> {
         let setting =
             |name| TopicSetting::value_in(&self.settings, name).filter(|value| !value.is_empty());
@@ -69,6 +75,10 @@ impl ExistingTopic {
             .iter()
             .all(|(name, value)| setting(name) == *value);
         Ok(match setting(MIRROR) {
+            source @ Some(_) if source == copied_from && is_same => match is_complete {
+                true => RestoreState::Complete,
+                false => RestoreState::NewCopy,
+            },
             Some(source) if source != wanted.cluster_id => RestoreState::OtherTopic,
             Some(_) if is_same => RestoreState::Unfinished,
             None if is_same && is_complete => RestoreState::Complete,
@@ -100,7 +110,42 @@ impl ExistingTopic {
     }
 
     async fn is_empty(&self, client: &Client, name: &TopicName) -> Result<bool, Failure> {
-        Ok(self.ends(client, name).await?.values().all(|end| *end == 0))
+        let is_unused = self.ends(client, name).await?.values().all(|end| *end == 0);
+        Ok(is_unused || self.has_only_noops(client, name).await?)
+    }
+
+    /// Returns true for the topic of a schema registry that has started, but has stored nothing yet.
+    pub(super) async fn has_only_noops(
+        &self,
+        client: &Client,
+        name: &TopicName,
+    ) -> Result<bool, Failure> {
+        if !is_of_registry(name) || self.partitions != [0] {
+            return Ok(false);
+        }
+        let isolation = IsolationLevel::ReadUncommitted;
+        let mut logs = client.log_ranges(name, &[0], isolation).await?;
+        let log = logs.remove(&0).transpose()?.unwrap_or_default();
+
+        let options = FetchOptions {
+            isolation,
+            prefetch_bytes: None,
+        };
+        let mut batches = client.fetch_range(name.clone(), 0, log, options);
+        let mut has_records = false;
+        while let Some(fetched) = batches.next().await? {
+            let Ok(records) = fetched.batch.records(LARGEST_BATCH) else {
+                return Ok(false);
+            };
+            if !records
+                .iter()
+                .all(|record| record.is_ok_and(|record| is_noop(&record)))
+            {
+                return Ok(false);
+            }
+            has_records = true;
+        }
+        Ok(has_records)
     }
 
     async fn ends(&self, client: &Client, name: &TopicName) -> Result<BTreeMap<i32, i64>, Failure> {
@@ -137,7 +182,16 @@ impl ExistingTopic {
             return Ok(false);
         }
 
-        // The other brokers of a cluster learn of the deletion a moment later.
+        self.await_deletion(client, name).await?;
+        Ok(true)
+    }
+
+    /// Waits for the other brokers of a cluster, which learn of a deletion a moment later.
+    pub(super) async fn await_deletion(
+        &self,
+        client: &Client,
+        name: &TopicName,
+    ) -> Result<(), Failure> {
         for _ in 0..MAX_POLLS {
             let topics = client.topics(Some(std::slice::from_ref(name))).await?;
             if topics.iter().all(|topic| topic.topic_id != self.id) {
@@ -145,6 +199,13 @@ impl ExistingTopic {
             }
             tokio::time::sleep(POLL_INTERVAL).await;
         }
-        Ok(true)
+        Ok(())
     }
+}
+
+/// Returns true for the record that Confluent's registry writes to find its topic's end. One with a value holds an id.
+fn is_noop(record: &Record<'_>) -> bool {
+    let key = serde_json::from_slice::<serde_json::Value>(record.key.unwrap_or_default());
+    record.value.is_none()
+        && key.is_ok_and(|key| key.get("keytype").is_some_and(|kind| kind == "NOOP"))
 }

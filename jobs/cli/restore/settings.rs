@@ -22,16 +22,27 @@ pub(super) struct OmittedSetting {
     pub(super) held_back: bool,
 }
 
-/// Sets `recorded`, and unsets the other `temporary` settings, which have served the restore.
+/// Sets the topic's `own` settings, and the `inherited` ones in which this cluster's defaults differ. It unsets the other
+/// `temporary` settings, which have served the restore.
 pub(super) async fn apply(
     client: &Client,
     topic: &TopicName,
-    recorded: &BTreeMap<String, String>,
+    own: BTreeMap<String, String>,
+    inherited: BTreeMap<String, String>,
     temporary: &[&str],
 ) -> Result<Vec<OmittedSetting>, Failure> {
     let present = client.topic_settings(topic).await?;
     let is_known = |name: &str| present.iter().any(|setting| setting.name == name);
-    let harms = find_harms(client, topic, recorded).await?;
+
+    // A temporary setting hides the default, and any other value that is set here is the operator's.
+    let mut recorded = inherited;
+    recorded.retain(|name, value| {
+        let here = present.iter().find(|setting| setting.name == *name);
+        temporary.contains(&name.as_str())
+            || here.is_none_or(|here| !here.set && here.value.as_ref() != Some(value))
+    });
+    recorded.extend(own);
+    let harms = find_harms(client, topic, &recorded).await?;
 
     let mut omitted = Vec::new();
     let mut omit = |name: &str, value: &str, reason: String, held_back| {
@@ -46,7 +57,7 @@ pub(super) async fn apply(
         .iter()
         .filter(|name| is_known(name) && !recorded.contains_key(**name));
     let mut changes = Vec::from_iter(unset.map(|name| (*name, None)));
-    for (name, value) in recorded {
+    for (name, value) in &recorded {
         match harms.get(name.as_str()) {
             Some(harm) => omit(name, value, harm.clone(), true),
             None if !is_known(name) => omit(

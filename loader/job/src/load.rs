@@ -131,6 +131,10 @@ impl Job {
             let loads = loads.map_err(|failure| results.worst.add(Err(failure)));
             let loads = loads.unwrap_or_default();
             let problem = results.worst.failure().and_then(verdict::of_failed_search);
+            if !loads.is_empty() {
+                let groups = Box::pin(session.read_groups_first());
+                options.stop.run_until_cancelled(groups).await;
+            }
             let mut summary = self.load_all(&session, &loads, &mut results).await;
             self.progress.end_steps();
 
@@ -334,7 +338,7 @@ async fn load_dataset(session: &Session, load: &Load) -> (LoadReport, Outcome) {
     let updated = load.update_tables(session, &loaded).await;
     let (mut report, mut outcome) = LoadReport::new(loaded, updated);
     if outcome.is_ok()
-        && let Err(error) = load.record_topic_states(session, report.rows > 0).await
+        && let Err(error) = finish_backup(session, load, report.rows > 0).await
     {
         report.fail(&error);
         outcome = Err(error.into());
@@ -362,6 +366,18 @@ async fn load_dataset(session: &Session, load: &Load) -> (LoadReport, Outcome) {
 }
 
 /// Adds the dataset to the failure of its load, if the job has one per topic.
+/// Records all of a backup that is not in its records.
+async fn finish_backup(session: &Session, load: &Load, has_new_records: bool) -> Result<(), Error> {
+    if load.job.backup.is_none() {
+        return Ok(());
+    }
+    load.record_topic_states(session, has_new_records).await?;
+
+    let dataset = OpenDataset::open(session, &load.location).await?;
+    let noted = dataset.note_missed_deletes(load.now_ms);
+    load.stop.run_until_cancelled(noted).await.unwrap_or(Ok(()))
+}
+
 fn with_dataset_name(load: &Load, failure: Failure) -> Failure {
     match load.location == load.job.output.dataset || failure.exit() == Exit::Partial {
         true => failure,

@@ -1420,7 +1420,7 @@ pub mod snapshot {
         TopicSnapshot => new::TopicSnapshot: [] {
             same { topic: TopicName, topic_id: Option<TopicId>, compacted: bool }
             converted { partitions: Vec<PartitionSnapshot> }
-            blank |old| new::TopicSnapshot { topic: old.topic.clone(), topic_id: None, compacted: false, partitions: Vec::new(), origin: None, gaps: Vec::new() };
+            blank |old| new::TopicSnapshot { topic: old.topic.clone(), topic_id: None, compacted: false, is_purged: false, partitions: Vec::new(), origin: None, gaps: Vec::new() };
             optional |topic| topic.origin = None;
         }
 

@@ -158,8 +158,12 @@ impl ControlLoop {
                 topic.logged_limit = limit;
                 topic.logged_unread = None;
 
-                let kept =
-                    settings::of_copy(&described, self.config.follow_log_start, self.retention);
+                let kept = settings::of_copy(
+                    name,
+                    &described,
+                    self.config.follow_log_start,
+                    self.retention,
+                );
                 if topic.settings.as_ref() != Some(&kept) {
                     topic.settings = Some(kept);
                     topic.is_due = true;

@@ -20,11 +20,13 @@ use super::report::{Compared, Side, What};
 /// The size limit of a decompressed batch.
 const LARGEST_DECOMPRESSED: usize = 512 << 20;
 
-/// The sides that may lack records because they compact the topic.
+/// The sides that may lack records because they compact the topic, or because an application purges it.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct MayLack {
     pub(super) source: bool,
     pub(super) copy: bool,
+    /// The offset up to which a restore has filled the copy. It has only committed records, outside any transaction.
+    pub(super) restored_end: i64,
 }
 
 /// Reads both sides to the end. A read error counts as a difference and ends the comparison.
@@ -236,9 +238,10 @@ impl LogComparison {
             self.source.records.pop_front(),
             self.copy.records.pop_front(),
         );
-        let (Some(source), Some(copy)) = (source, copy) else {
+        let (Some(source), Some(mut copy)) = (source, copy) else {
             return;
         };
+        copy.transactional |= source.transactional && copy.offset < self.may_lack.restored_end;
         if source == copy {
             self.found.records += 1;
         } else {
@@ -256,6 +259,9 @@ impl LogComparison {
         let Some(record) = reader.records.pop_front() else {
             return;
         };
+        if record.transactional && record.offset < self.may_lack.restored_end {
+            return;
+        }
         if allowed {
             self.found.compacted += 1;
         } else {

@@ -12,8 +12,9 @@ mod report;
 
 use std::ops::Range;
 
+use broker_client::description::TopicDescription;
 use broker_client::protocol::ids::TopicName;
-use broker_client::{Client, Error, FetchOptions, IsolationLevel, TopicMetadata};
+use broker_client::{Client, Error, FetchOptions, IsolationLevel, TopicMetadata, TopicSetting};
 use futures::StreamExt as _;
 use futures::future::BoxFuture;
 
@@ -88,16 +89,22 @@ pub fn verify<'a>(
             original: topic.clone(),
         };
         let partitions = both.check().await?;
-        let may_lack = MayLack {
-            source: both.compacts(Side::Source).await?,
-            copy: both.compacts(Side::Copy).await?,
+        let source_settings = both.settings(Side::Source).await?;
+        let copy_settings = both.settings(Side::Copy).await?;
+        let original = TopicDescription::new(&both.original, &source_settings);
+        let copy = TopicDescription::new(topic, &copy_settings);
+        let may_lack = |partition| MayLack {
+            source: original.is_compacted(),
+            copy: copy.is_compacted() || original.is_purged(),
+            restored_end: copy.restored_end(partition),
         };
+
         // Query the copy first: the source can only move further ahead meanwhile.
         let copied = both.ends(Side::Copy, &partitions).await?;
         let there = both.ends(Side::Source, &partitions).await?;
         let pairs = partitions.iter().zip(there.into_iter().zip(copied));
         let reports = pairs.map(|(&partition, (there, copied))| {
-            both.partition(partition, there, copied, may_lack)
+            both.partition(partition, there, copied, may_lack(partition))
         });
         let reports = futures::stream::iter(reports.collect::<Vec<_>>());
         Ok(reports.buffered(MAX_CONCURRENT_PARTITIONS).collect().await)
@@ -174,13 +181,9 @@ impl TopicPair<'_> {
         Ok(numbers)
     }
 
-    /// Returns true if a side compacts the topic.
-    async fn compacts(&self, side: Side) -> Result<bool, VerifyError> {
-        let policy = self
-            .client(side)
-            .topic_config(self.name(side), "cleanup.policy");
-        let policy = policy.await.map_err(self.unanswered(side))?;
-        Ok(policy.is_some_and(|policy| policy.contains("compact")))
+    async fn settings(&self, side: Side) -> Result<Vec<TopicSetting>, VerifyError> {
+        let settings = self.client(side).topic_settings(self.name(side));
+        settings.await.map_err(self.unanswered(side))
     }
 
     /// Returns each partition's offset range.

@@ -100,6 +100,15 @@ impl Target for Embedded {
         group: &str,
         offsets: &GroupOffsets,
     ) -> Result<bool, TargetError> {
+        self.move_group(group, offsets, &[]).await
+    }
+
+    async fn move_group(
+        &self,
+        group: &str,
+        offsets: &GroupOffsets,
+        own_metadata: &[String],
+    ) -> Result<bool, TargetError> {
         let position =
             |((topic, partition), at): (&(TopicName, i32), &CommittedOffset)| GroupPosition {
                 topic: topic.clone(),
@@ -108,7 +117,7 @@ impl Target for Embedded {
                 metadata: at.metadata.clone(),
             };
         let positions = offsets.iter().map(position).collect();
-        let advanced = self.0.advance_group(group, positions).await;
+        let advanced = self.0.move_group(group, positions, own_metadata).await;
         advanced.map_err(refused)
     }
 

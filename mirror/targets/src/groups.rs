@@ -8,12 +8,13 @@ use broker_client::{Client, CommittedOffset, IsolationLevel};
 use broker_common::causes::in_full;
 use mirror::{GroupOffsets, TargetError};
 
-/// Advances a group to these offsets, never backwards and never outside the copy. Returns false, and changes
-/// nothing, if the group has members at the target.
-pub(super) async fn advance(
+/// Moves a group to these offsets, but never outside the copy. It goes backwards only from a commit with one of the texts in
+/// `own_metadata`. Returns false, and changes nothing, if the group has members at the target.
+pub(super) async fn place(
     target: &Client,
     group: &str,
     offsets: &GroupOffsets,
+    own_metadata: &[String],
 ) -> Result<bool, TargetError> {
     let mut by_topic: BTreeMap<&TopicName, BTreeMap<i32, CommittedOffset>> = BTreeMap::new();
     for ((topic, partition), offset) in offsets {
@@ -22,7 +23,7 @@ pub(super) async fn advance(
     }
     let mut outcome = Ok(true);
     for (topic, wanted) in by_topic {
-        match advance_in(target, group, topic, wanted).await {
+        match place_in(target, group, topic, wanted, own_metadata).await {
             Ok(()) => {}
             Err(error) if error.code() == Some(ErrorCode::UnknownMemberId) => return Ok(false),
             // The failure does not affect the group's other topics.
@@ -32,38 +33,30 @@ pub(super) async fn advance(
     outcome
 }
 
-async fn advance_in(
-    target: &Client,
-    group: &str,
-    topic: &TopicName,
-    wanted: BTreeMap<i32, CommittedOffset>,
-) -> broker_client::Result<()> {
-    let ahead = ahead(target, group, topic, wanted).await?;
-    if ahead.is_empty() {
-        return Ok(());
-    }
-    target.commit(group, topic, &ahead).await
-}
-
-/// Returns the offsets that move the group forward in a topic, clamped to the copy.
-async fn ahead(
+async fn place_in(
     target: &Client,
     group: &str,
     topic: &TopicName,
     mut wanted: BTreeMap<i32, CommittedOffset>,
-) -> broker_client::Result<BTreeMap<i32, CommittedOffset>> {
+    own_metadata: &[String],
+) -> broker_client::Result<()> {
     let partitions: Vec<i32> = wanted.keys().copied().collect();
-    let here = target.committed_offsets(group, topic, &partitions).await?;
-    let isolation = IsolationLevel::ReadUncommitted;
-    let mut logs = target.log_ranges(topic, &partitions, isolation).await?;
+    let here = target.committed(group, topic, &partitions, IsolationLevel::ReadCommitted);
+    let mut here = here.await?;
+    let logs = target.log_ranges(topic, &partitions, IsolationLevel::ReadUncommitted);
+    let mut logs = logs.await?;
+
     wanted.retain(|partition, at| {
         let Some(Ok(log)) = logs.remove(partition) else {
             return false;
         };
         // The copy may have been recreated or truncated.
         at.offset = at.offset.clamp(log.start, log.end);
-        let here = here.get(partition).copied().flatten();
-        here.is_none_or(|here| here <= at.offset)
+        let here = here.remove(partition).flatten();
+        here.is_none_or(|here| here.offset <= at.offset || own_metadata.contains(&here.metadata))
     });
-    Ok(wanted)
+    if wanted.is_empty() {
+        return Ok(());
+    }
+    target.commit(group, topic, &wanted).await
 }

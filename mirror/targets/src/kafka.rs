@@ -18,9 +18,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
+use broker_client::description::overrides_default;
 use broker_client::protocol::error_code::ErrorCode;
 use broker_client::protocol::ids::{TopicId, TopicName};
 use broker_client::protocol::record::RecordBatch;
+use broker_client::protocol::topic_settings::INHERITED_PREFIX;
 use broker_client::{Client, CommittedOffset, TopicMetadata, TopicSetting};
 use broker_common::sync::Mutex;
 use mirror::{
@@ -301,7 +303,18 @@ fn changes(
     for setting in there {
         let always = always.iter().find(|(name, _)| *name == setting.name);
         let source = wanted.into_iter().flatten();
-        let source = source.clone().find(|(name, _)| *name == setting.name);
+        let source =
+            source
+                .clone()
+                .find(|(name, value)| match name.strip_prefix(INHERITED_PREFIX) {
+                    // An override hides the default, so it stays.
+                    Some(name) => {
+                        let default = setting.value.as_deref().unwrap_or_default();
+                        name == setting.name
+                            && (setting.set || overrides_default(name, value, default))
+                    }
+                    None => *name == setting.name,
+                });
         let value = match (always, source) {
             (Some((_, value)), _) => Some((*value).to_owned()),
             (None, Some((_, value))) => Some(value.clone()),
@@ -316,7 +329,8 @@ fn changes(
         }
     }
     for (name, _) in wanted.into_iter().flatten() {
-        let is_known = there.iter().any(|setting| setting.name == *name);
+        let name = name.strip_prefix(INHERITED_PREFIX).unwrap_or(name);
+        let is_known = there.iter().any(|setting| setting.name == name);
         if !is_known {
             left_out.push(format!("the target does not know {name}"));
         }
@@ -439,11 +453,20 @@ impl Target for Kafka {
             .any(|partition| partition.0.is_fenced())
     }
 
-    /// Translates the offsets so that the group misses no record: they differ between source and target.
     async fn advance_group(
         &self,
         group: &str,
         offsets: &GroupOffsets,
+    ) -> Result<bool, TargetError> {
+        self.move_group(group, offsets, &[]).await
+    }
+
+    /// Translates the offsets so that the group misses no record: they differ between source and target.
+    async fn move_group(
+        &self,
+        group: &str,
+        offsets: &GroupOffsets,
+        own_metadata: &[String],
     ) -> Result<bool, TargetError> {
         let mut there = GroupOffsets::new();
         for ((topic, partition), at) in offsets {
@@ -460,7 +483,7 @@ impl Target for Kafka {
             }
         }
         let has_all = there.len() == offsets.len();
-        Ok(groups::advance(&self.inner.client, group, &there).await? && has_all)
+        Ok(groups::place(&self.inner.client, group, &there, own_metadata).await? && has_all)
     }
 
     /// Does nothing: the target's own retention deletes records.
@@ -489,10 +512,14 @@ mod tests {
             setting("segment.bytes", "7", true),
             setting("min.insync.replicas", "2", true),
             setting("message.timestamp.type", "LogAppendTime", false),
+            setting("segment.ms", "7", false),
+            setting("retention.bytes", "-1", false),
             setting("max.message.bytes", &LARGEST_BATCH.to_string(), true),
         ];
         let wanted = [
             ("cleanup.policy", "compact"),
+            ("logferry.inherited.retention.bytes", "7"),
+            ("logferry.inherited.segment.ms", "8"),
             ("logferry.visibility", "flushed"),
             ("message.timestamp.type", "LogAppendTime"),
             ("segment.bytes", "7"),
@@ -503,6 +530,7 @@ mod tests {
             ("cleanup.policy", Some("compact")),
             ("retention.ms", None),
             ("message.timestamp.type", Some("CreateTime")),
+            ("segment.ms", Some("8")),
         ];
         let expected =
             expected.map(|(name, value)| (name.to_owned(), value.map(ToOwned::to_owned)));

@@ -370,7 +370,16 @@ impl Target for Remote {
         group: &str,
         offsets: &GroupOffsets,
     ) -> Result<bool, TargetError> {
-        groups::advance(&self.inner.client, group, offsets).await
+        self.move_group(group, offsets, &[]).await
+    }
+
+    async fn move_group(
+        &self,
+        group: &str,
+        offsets: &GroupOffsets,
+        own_metadata: &[String],
+    ) -> Result<bool, TargetError> {
+        groups::place(&self.inner.client, group, offsets, own_metadata).await
     }
 
     async fn advance_log_start(

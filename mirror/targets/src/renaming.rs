@@ -188,11 +188,20 @@ impl<T: Target> Target for Renaming<T> {
         group: &str,
         offsets: &GroupOffsets,
     ) -> Result<bool, TargetError> {
+        self.move_group(group, offsets, &[]).await
+    }
+
+    async fn move_group(
+        &self,
+        group: &str,
+        offsets: &GroupOffsets,
+        own_metadata: &[String],
+    ) -> Result<bool, TargetError> {
         let renamed = offsets.iter().filter_map(|((topic, partition), offset)| {
             Some(((self.name(topic).ok()?, *partition), offset.clone()))
         });
         let renamed: GroupOffsets = renamed.collect();
-        self.target.advance_group(group, &renamed).await
+        self.target.move_group(group, &renamed, own_metadata).await
     }
 
     async fn advance_log_start(&self, to: &T::Partition, offset: i64) -> Result<(), TargetError> {

@@ -1,6 +1,10 @@
 //! `init --backup`, and the `restore` of a whole cluster.
 
+mod copies;
 mod drill;
+mod kinds;
+mod offline_drill;
+mod settings;
 
 use std::collections::BTreeSet;
 
@@ -48,7 +52,7 @@ impl Site {
             .clone()
     }
 
-    fn place(&self, group: &str, topic: &str, offset: usize) {
+    pub(super) fn place(&self, group: &str, topic: &str, offset: usize) {
         self.ok(&format!(
             "groups reset {group} --topic {topic} --to {offset} --execute"
         ));
@@ -433,10 +437,7 @@ fn apache_kafka_gets_translated_offsets_and_the_settings_that_it_has() {
     old.ok(&format!("init {topic} --backup"));
     old.ok("load backup.toml --create");
 
-    let new = Site {
-        brokers: vec![kafka().bootstrap().to_owned()],
-        ..Site::new(0)
-    };
+    let new = Site::at(kafka().bootstrap());
     let report = old.ok(&old.restore_line(&new));
     let omission = "logferry.visibility=flushed is left out: the cluster has no such setting";
     assert!(report.contains(omission), "{report}");

@@ -1,7 +1,6 @@
 //! A job moves to a cluster that has its history at other offsets.
 
 use std::ops::Range;
-use std::process::Command;
 
 use test_support::Process;
 
@@ -64,11 +63,7 @@ impl Migration {
                 .find(|part| part.starts_with(start))
                 .unwrap()
         };
-        let saved = Command::new("sh")
-            .args(["-c", quoted("printf")])
-            .current_dir(self.site.dir.path())
-            .status();
-        assert!(saved.unwrap().success());
+        self.site.save_offsets(error);
         self.site
             .job(self.topic, quoted("source.").trim_start_matches("source."));
         let (_, flags) = error.trim().rsplit_once("load once with ").unwrap();

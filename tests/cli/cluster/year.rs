@@ -10,9 +10,11 @@ mod incidents;
 use std::fs;
 use std::time::{Duration, Instant, SystemTime};
 
+use broker_common::sync::Mutex;
 use serde_json::json;
 use test_support::{Authority, Process, wait_until};
 
+use super::clients::QUICK_COMPACTION;
 use super::{
     PATIENCE, QUICK_RETENTION, Site, free_address, listener, new_cluster, printed, repeating, start,
 };
@@ -41,7 +43,7 @@ struct Datacentre {
     unit: &'static str,
     registry: String,
     mirror: String,
-    _broker: Process,
+    broker: Mutex<Process>,
 }
 
 impl Datacentre {
@@ -62,7 +64,7 @@ impl Datacentre {
             json!({"type": "record", "name": "Order", "fields": fields}).to_string(),
         );
         let mirror = format!(
-            "[[mirror]]\nbrokers = ['{address}']\ntopics = ['*']\nrename = '{name}.{{topic}}'\nstandby = true\nretention = '30d'\n{}",
+            "[[mirror]]\nbrokers = ['{address}']\ntopics = ['*']\nrename = '{name}.{{topic}}'\nstandby = true\nretention = '30d'\nsync_groups = ['*']\n{}",
             tls(offline, "mirror", "mirror")
         );
         Self {
@@ -71,7 +73,7 @@ impl Datacentre {
             unit,
             registry,
             mirror,
-            _broker: broker,
+            broker: Mutex::new(broker),
         }
     }
 
@@ -109,7 +111,7 @@ impl Year {
             offline.file(
                 id,
                 &format!(
-                    "extra_data_dirs = ['{}']\n{listener}{cluster}",
+                    "extra_data_dirs = ['{}']\n{QUICK_COMPACTION}{listener}{cluster}",
                     extra.display()
                 ),
             );

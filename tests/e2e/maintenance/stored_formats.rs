@@ -10,6 +10,7 @@ use loader_dataset::envelope::{Document, decode, encode};
 use loader_dataset::manifest::Manifest;
 use loader_dataset::plan::Plan;
 use loader_dataset::report::AttemptReport;
+use loader_dataset::topic_states::TopicStates;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -396,6 +397,7 @@ fn every_feature_of_a_document_has_a_sample_that_is_read_without_loss() {
     reopen_all::<Plan>();
     reopen_all::<AttemptReport>();
     reopen_all::<Manifest>();
+    reopen_all::<TopicStates>();
 }
 
 #[test]
@@ -493,6 +495,18 @@ fn a_backup_of_0_10_is_restored_with_its_missing_group() {
         [&report["records"], &report["groups"]],
         [&json!(6), &json!(["gone", "readers"])]
     );
+
+    // The next load adds the description.
+    let key = format!(
+        "[source]\ncontinues_cluster = {}",
+        report["continues_cluster"]
+    );
+    job.edit("[source]", &key);
+    job.edit("[output]", "[backup]\n[output]");
+    job.run("load", &[]).expect(0);
+    let stored = fs::read(format!("{}/.logferry/backup.json", job.dataset)).unwrap();
+    let states: TopicStates = decode(&stored).unwrap();
+    assert!(states.topics[0].inherited.contains_key("max.message.bytes"));
 }
 
 #[test]

@@ -26,6 +26,8 @@ pub struct ListedGroup {
     pub group: String,
     /// Its state, such as `Stable`; `None` before Kafka 2.6.
     pub state: Option<String>,
+    /// True for a share group, which acknowledges single records and has no committed offsets.
+    pub is_share_group: bool,
 }
 
 /// A group's state and members.
@@ -63,6 +65,7 @@ impl Client {
             let groups = response.groups.iter().map(|listed| ListedGroup {
                 group: listed.group_id.to_string(),
                 state: Some(listed.group_state.to_string()).filter(|state| !state.is_empty()),
+                is_share_group: listed.protocol_type == "share",
             });
             Ok(groups.collect())
         };

@@ -29,6 +29,20 @@ impl MirrorTarget {
         group: &str,
         positions: Vec<GroupPosition>,
     ) -> Result<bool, MirrorError> {
+        self.move_group(group, positions, &[]).await
+    }
+
+    /// Like [`Self::advance_group`], but also moves the group back from a commit that has one of the texts in
+    /// `own_metadata`, by which a mirror knows its own commits.
+    ///
+    /// # Errors
+    /// See [`Self::advance_group`].
+    pub async fn move_group(
+        &self,
+        group: &str,
+        positions: Vec<GroupPosition>,
+        own_metadata: &[String],
+    ) -> Result<bool, MirrorError> {
         let groups = &self.mirrors.groups;
         let committed_ms = self.mirrors.clock.now_ms();
         let refused = |code: ErrorCode| MirrorError::Change {
@@ -44,7 +58,10 @@ impl MirrorTarget {
         });
         let begun: Vec<GroupPosition> = begun.collect();
         let here = groups.look(group, |group| {
-            let offset = |at: &GroupPosition| group.offsets.get(at.topic.as_str(), at.partition);
+            let offset = |at: &GroupPosition| {
+                let commit = group.offsets.get(at.topic.as_str(), at.partition);
+                commit.filter(|commit| own_metadata.iter().all(|own| **own != *commit.metadata))
+            };
             let offsets = begun.iter().map(|at| offset(at).map_or(-1, |at| at.offset));
             offsets.collect::<Vec<i64>>()
         });

@@ -1,6 +1,7 @@
 //! Brings a copy in line with the start of its source's log: by beginning there, by skipping to it, or by deleting the
 //! records before it.
 
+use broker_client::description::TopicDescription;
 use broker_protocol::copies::{CopyGap, CopyGaps};
 use broker_protocol::topic_settings::MIRROR_GAPS;
 
@@ -10,17 +11,21 @@ use crate::replica::partition::{MirrorGrant, Partition, PartitionError};
 
 impl MirrorTarget {
     /// Starts an empty copy at `offset`, because the source has nothing earlier. A non-empty copy skips to it
-    /// if it [accepts gaps](Self::accepts_gaps), and records the gap in its settings.
+    /// if it [accepts gaps](Self::accepts_gaps), and records the gap in its settings. The copy of a topic that an
+    /// application purges always skips, and has lost nothing.
     ///
     /// # Errors
     /// See [`Self::append`]. Any other non-empty copy is left unchanged ([`MirrorError::Log`]).
     pub async fn begin_at(&self, to: &MirroredPartition, offset: i64) -> Result<(), MirrorError> {
-        let may_skip = self.accepts_gaps(&to.partition.id().topic);
-        if may_skip {
+        let topic = &to.partition.id().topic;
+        let accepts_gaps = self.accepts_gaps(topic);
+        if accepts_gaps {
             // The gap is recorded first, so that no crash leaves one that passes for compaction.
             self.record_gap(to, offset).await?;
         }
 
+        let settings = self.topic_settings(topic).unwrap_or_default();
+        let may_skip = accepts_gaps || TopicDescription::new(topic, &settings).is_purged();
         let now = self.mirrors.now();
         self.change(to, move |partition, right| {
             match partition.begin_at(offset, right) {

@@ -9,6 +9,7 @@
 use std::{fs, path::PathBuf, sync::Arc};
 
 use broker_common::causes::in_full;
+use broker_protocol::topic_settings::RESTORE_SOURCE_PREFIX;
 use broker_protocol::{ErrorCode, TopicId, TopicName};
 
 use super::{MirrorError, Mirrors, check_origin, cluster, failed, run, settings::MIRROR_CONTROLS};
@@ -57,12 +58,17 @@ pub(crate) async fn demote(
     Ok(())
 }
 
-/// Sets the source in `mirror`, unless it already has a different one.
+/// Sets the source in `mirror`, unless it already has a different one. A restore may hand its topic over to a mirror.
 pub(super) fn set_source(
     mirror: &mut Option<MirrorOf>,
     name: &TopicName,
     cluster_id: &str,
 ) -> Result<(), MirrorError> {
+    // The detour of a promotion would let producers in, and raise the leader epochs above the source's.
+    if !cluster_id.starts_with(RESTORE_SOURCE_PREFIX) {
+        mirror.take_if(|mirror| mirror.cluster_id.starts_with(RESTORE_SOURCE_PREFIX));
+    }
+
     let mirror = mirror.get_or_insert_with(|| MirrorOf {
         cluster_id: cluster_id.to_owned(),
         mirror_epoch: MirrorOf::NOT_BEGUN,

@@ -1,16 +1,18 @@
 //! Merges the settings that a mirror sends with those that belong to the copy.
 
 use broker_client::TopicSetting;
+use broker_client::description::overrides_default;
 use broker_protocol::TopicName;
 use broker_protocol::copies::CopyGaps;
 use broker_protocol::topic_settings::{
-    CATCH_UP_RATE, COPY_RETENTION, MIRROR_ACCEPT_GAPS, MIRROR_ACCEPTED_ENDS, MIRROR_GAPS,
-    MIRROR_PAUSED, MIRROR_RETENTION, MIRROR_WRITER, VISIBILITY, mirror_writer,
+    CATCH_UP_RATE, COPY_RETENTION, INHERITED_PREFIX, MIRROR_ACCEPT_GAPS, MIRROR_ACCEPTED_ENDS,
+    MIRROR_GAPS, MIRROR_PAUSED, MIRROR_RETENTION, MIRROR_WRITER, RESTORED_ENDS, RESTORED_FIRST_RUN,
+    VISIBILITY, mirror_writer,
 };
 
 use crate::{
     cluster::{
-        topic_config::{KEYS, MIRROR, Overrides},
+        topic_config::{KEYS, MIRROR, Overrides, key},
         topics::Topic,
     },
     config::BrokerConfig,
@@ -30,7 +32,16 @@ pub(super) fn overrides(
     settings: &[(String, String)],
 ) -> (Overrides, Vec<String>) {
     let (mut overrides, mut left_out) = (Overrides::default(), Vec::new());
-    for (name, value) in settings {
+    for (sent, value) in settings {
+        let inherited = sent.strip_prefix(INHERITED_PREFIX);
+        let name = inherited.unwrap_or(sent);
+        if inherited
+            .and_then(key)
+            .is_some_and(|key| !overrides_default(name, value, &key.default(config)))
+        {
+            continue;
+        }
+
         let mut with = overrides.clone();
         let set = with.set(name, value);
         match set.and_then(|()| with.check_for("", config)) {
@@ -42,7 +53,7 @@ pub(super) fn overrides(
 }
 
 /// Returns the settings that a mirror wants, together with those that belong to the copy: its visibility, its mirror
-/// controls, its gaps and the settings in `more`.
+/// controls, its gaps, the note of its restore and the settings in `more`.
 pub(super) fn with_own(mut wanted: Overrides, now: &Overrides, more: &[&str]) -> Overrides {
     match (wanted.get(MIRROR_WRITER), now.get(MIRROR_WRITER)) {
         (Some(mirror_writer::SINGLE), _) => wanted.remove(MIRROR_WRITER),
@@ -62,6 +73,8 @@ pub(super) fn with_own(mut wanted: Overrides, now: &Overrides, more: &[&str]) ->
         MIRROR_PAUSED,
         MIRROR_ACCEPT_GAPS,
         MIRROR_ACCEPTED_ENDS,
+        RESTORED_ENDS,
+        RESTORED_FIRST_RUN,
     ];
     for name in own.iter().chain(more) {
         if wanted.get(name).is_none() {

@@ -157,7 +157,7 @@ groups:
           description: "Its /mirrors has the error."
 
       - alert: LogferryMirrorPartitions
-        expr: sum without (state) (broker_mirror_partitions{state!~"beginning|following|promoted"}) > 0
+        expr: sum without (state) (broker_mirror_partitions{state!~"beginning|following"}) > 0
         for: 5m
         labels: {severity: critical}
         annotations:

@@ -3,9 +3,10 @@
 use std::time::Duration;
 
 use broker_avro::framing::SchemaId;
+use broker_client::description::TopicDescription;
 use broker_client::protocol::ids::TopicName;
 use broker_client::protocol::topic_settings::MIRROR;
-use broker_client::{Client, Retention};
+use broker_client::{Client, Retention, TopicSetting};
 use broker_registry::client::{RegistryClient, Timeouts};
 use loader_pipeline::job::JobConfig;
 use loader_pipeline::now_ms;
@@ -65,13 +66,13 @@ pub(super) async fn backup(session: &Session, targets: &[Target]) -> Result<Chec
     if session.job().backup.is_none() {
         return Ok(CheckResult::Unused);
     }
+    let mut omitted = None;
     for target in targets {
         let load = Load::new(session.job(), target, now_ms());
-        load.check_backup(session).await?;
+        omitted = load.check_backup(session).await?.omitted_share_groups();
     }
-    Ok(CheckResult::Fine(
-        "the topics' settings and the groups' offsets can be read".to_owned(),
-    ))
+    let fine = "the topics' settings and the groups' offsets can be read";
+    Ok(omitted.map_or_else(|| CheckResult::Fine(fine.to_owned()), CheckResult::Doubtful))
 }
 
 /// Reports the signs that change events lack something that their database has.
@@ -95,9 +96,10 @@ pub(super) async fn retention(
     let Ok(client) = session.client().await else {
         return;
     };
+    let is_backup = session.job().backup.is_some();
     let mut fine = 0_usize;
     for topic in targets.iter().flat_map(|target| &target.topics) {
-        match doubt(&client, topic, every).await.transpose() {
+        match doubt(&client, topic, every, is_backup).await.transpose() {
             None => fine += 1,
             Some(found) => drop(findings.add("retention", found.map(CheckResult::Doubtful))),
         }
@@ -115,6 +117,7 @@ async fn doubt(
     client: &Client,
     topic: &TopicName,
     every: Period,
+    is_backup: bool,
 ) -> Result<Option<String>, Failure> {
     let settings = match client.topic_settings(topic).await {
         Ok(settings) => settings,
@@ -155,6 +158,23 @@ async fn doubt(
         _ if is_copy && !has_own => Ok(Some(format!(
             "{topic} is a copy, whose mirror may delete records as early as its source does; set `retention` in [[mirror]]"
         ))),
+        _ if is_backup => Ok(doubt_of_tombstones(topic, &settings, every)),
         _ => Ok(None),
     }
+}
+
+/// Warns unless a tombstone outlasts one failed load of a backup.
+fn doubt_of_tombstones(
+    topic: &TopicName,
+    settings: &[TopicSetting],
+    every: Period,
+) -> Option<String> {
+    let kept_ms = TopicDescription::new(topic, settings).tombstone_retention_ms()?;
+    (kept_ms < every.as_ms().saturating_mul(2)).then(|| {
+        format!(
+            "{topic} keeps tombstones for {}, so loads every {every} may miss deletes and must then compare all keys; \
+             load more often, or raise its delete.retention.ms",
+            Period::from_ms(kept_ms)
+        )
+    })
 }

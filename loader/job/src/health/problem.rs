@@ -53,7 +53,9 @@ pub struct HealthProblem {
 }
 
 impl HealthProblem {
-    pub(crate) fn critical(
+    #[doc(hidden)]
+    #[must_use]
+    pub fn critical(
         name: &'static str,
         summary: impl Into<String>,
         remedy: impl Into<String>,
@@ -75,7 +77,9 @@ impl HealthProblem {
         self
     }
 
-    pub(crate) fn warning(
+    #[doc(hidden)]
+    #[must_use]
+    pub fn warning(
         name: &'static str,
         summary: impl Into<String>,
         remedy: impl Into<String>,
@@ -83,7 +87,9 @@ impl HealthProblem {
         Self::critical(name, summary, remedy).critical_if(false)
     }
 
-    pub(crate) fn because(self, cause: impl Into<Option<String>>) -> Self {
+    #[doc(hidden)]
+    #[must_use]
+    pub fn because(self, cause: impl Into<Option<String>>) -> Self {
         let cause = cause.into();
         Self { cause, ..self }
     }

@@ -591,6 +591,15 @@ impl Judge<'_> {
             found.push(HealthProblem::warning("small-files", summary, remedy));
         }
 
+        if let Some(summary) = &status.omitted_share_groups {
+            let remedy = "reset them with Kafka's kafka-share-groups.sh after a restore, or name only other groups in `backup.groups`";
+            found.push(HealthProblem::warning("backup-incomplete", summary, remedy));
+        }
+        if let Some(summary) = &status.missed_deletes {
+            let remedy = "load more often, or raise the topic's delete.retention.ms";
+            found.push(HealthProblem::warning("deletes-missed", summary, remedy));
+        }
+
         if let Some(limit) = status.run_limit {
             found.push(HealthProblem::warning(
                 "run-limit",

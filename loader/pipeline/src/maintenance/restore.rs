@@ -7,6 +7,7 @@
 mod backup;
 mod batches;
 mod file;
+mod missed_deletes;
 mod reader;
 mod reorder;
 
@@ -15,7 +16,7 @@ use std::ops::Range;
 
 use broker_client::protocol::ids::{TopicId, TopicName};
 use loader_dataset::layout::RunNumber;
-use loader_dataset::topic_states::TopicState;
+use loader_dataset::topic_states::{MissedDeletes, TopicState};
 
 pub use self::backup::{Backup, MissingRecords};
 
@@ -62,6 +63,18 @@ impl ArchivedTopic {
             offsets.entry(*partition).or_default().insert(commit.offset);
         }
         offsets
+    }
+
+    /// Returns the deletes that the selected runs have missed.
+    pub fn missed_deletes(&self) -> impl Iterator<Item = &MissedDeletes> {
+        self.state.iter().flat_map(|state| &state.deletes.missed)
+    }
+
+    /// Returns true if the record at an offset is the last value of a key whose tombstone the backup has missed.
+    fn is_deleted(&self, partition: i32, offset: i64) -> bool {
+        self.missed_deletes()
+            .filter_map(|missed| missed.offsets.get(&partition))
+            .any(|offsets| offsets.contains(&offset))
     }
 
     /// Returns the end, the run and the leader epoch of the range that has an offset.

@@ -108,6 +108,12 @@ pub struct Status {
     /// Describes the settings and groups that a backup lacks.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub backup_omissions: Vec<String>,
+    /// Names the share groups, whose state a backup lacks.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub omitted_share_groups: Option<String>,
+    /// Describes the tombstones that a backup has missed in the last week.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub missed_deletes: Option<String>,
     /// Describes a conversion into the dataset that is at work, or was interrupted.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub unfinished_conversion: Option<String>,
@@ -178,6 +184,14 @@ pub fn status<'a>(
     Box::pin(async move { dataset.status(topics, client).await })
 }
 
+fn recently_missed_deletes(backup: &TopicStates) -> Option<String> {
+    const WEEK_MS: i64 = 7 * 24 * 3_600_000;
+    backup.topics.iter().find_map(|topic| {
+        let last = topic.deletes.missed.last()?;
+        (crate::now_ms() - last.found_ms < WEEK_MS).then(|| last.describe(&topic.name))
+    })
+}
+
 impl OpenDataset {
     /// Returns the start of the last successful load, and the failure of a later one.
     #[doc(hidden)]
@@ -212,14 +226,19 @@ impl OpenDataset {
         )
     }
 
-    async fn backup_omissions(&self) -> Vec<String> {
+    /// Returns the recorded states of a backup. If they cannot be read, the reason is their omission.
+    async fn backup_states(&self) -> TopicStates {
         if self.session.job().backup.is_none() {
-            return Vec::new();
+            return TopicStates::default();
         }
-        match TopicStates::read(&self.place).await {
-            Ok(Some(states)) => states.omissions,
-            Ok(None) => vec!["no load has recorded the settings and groups".to_owned()],
-            Err(error) => vec![chain(&error)],
+        let omission = match TopicStates::read(&self.place).await {
+            Ok(Some(states)) => return states,
+            Ok(None) => "no load has recorded the settings and groups".to_owned(),
+            Err(error) => chain(&error),
+        };
+        TopicStates {
+            omissions: vec![omission],
+            ..TopicStates::default()
         }
     }
 
@@ -297,6 +316,7 @@ impl OpenDataset {
             let unavailable = leaderless.chain(gaps.iter().cloned()).collect();
             let logs = partitions(states, source.as_ref().ok(), continued);
             let (last_load_ms, failure) = self.last_loads(held.newest.as_ref()).await;
+            let backup = self.backup_states().await;
             let status = Status {
                 location: place.uri(),
                 runs: held.runs.unread().len(),
@@ -318,7 +338,9 @@ impl OpenDataset {
                 current: held.current_status().await?,
                 table: Box::pin(TableStatus::of(&mut held)).await?,
                 pruned_before_ms: held.pruned_before_ms(RunNumber(0), i64::MIN),
-                backup_omissions: self.backup_omissions().await,
+                omitted_share_groups: backup.omitted_share_groups(),
+                missed_deletes: recently_missed_deletes(&backup),
+                backup_omissions: backup.omissions,
                 unfinished_conversion: self.unfinished_conversion(held.newest.as_ref()).await?,
                 unfinished_rewrite: !RewriteDirectory::all(place).await?.is_empty(),
                 ..Status::default()
@@ -411,7 +433,8 @@ fn gaps(
     }
     for (found, partition, log) in source.logs() {
         let (topic, state) = (&found.topic, known.get(&found.topic, partition));
-        if state.is_some_and(|state| log.break_after(state, found.topic_id).is_some()) {
+        let gap = state.and_then(|state| log.break_after(state, found.topic_id));
+        if gap.is_some_and(|(reason, _)| !found.excuses(reason)) {
             add(topic, partition, "the log no longer continues the dataset");
         } else if let Some(gap) = found
             .gaps_in(
@@ -539,6 +562,7 @@ mod tests {
             topic: name.parse().unwrap(),
             topic_id: None,
             compacted: false,
+            is_purged: false,
             partitions: (0..partitions)
                 .map(|partition| PartitionSnapshot {
                     partition,

@@ -108,6 +108,7 @@ pub(super) fn source_of(
             topic_id: None,
             gaps: Vec::new(),
             compacted: false,
+            is_purged: false,
             partitions: Vec::new(),
             origin: original
                 .map(|original| TopicOrigin::new(&original.cluster_id, &original.topic)),

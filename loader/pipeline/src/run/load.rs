@@ -10,6 +10,7 @@ mod change_log;
 mod failure;
 mod idle;
 mod missed_fields;
+mod moved_source;
 mod new_cluster;
 mod planning;
 mod same_topics;
@@ -22,6 +23,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_client::Client;
+use broker_client::description::TopicDescription;
 use broker_client::protocol::ids::TopicName;
 use futures::future::BoxFuture;
 use loader_dataset::DatasetLocation;
@@ -293,9 +295,13 @@ impl Load {
         Ok((driver, staging))
     }
 
-    /// Returns true if tasks pass over the offsets that retention deletes while the load runs.
+    /// Returns true if tasks pass over the offsets that retention or Kafka Streams deletes while the load runs.
     fn accepts_expiry(&self, newest: Option<&Manifest>) -> bool {
-        self.accept_gap || (newest.is_none() && self.job.source.start == StartAt::Earliest)
+        let may_be_purged =
+            self.job.backup.is_some() && self.topics.iter().all(TopicDescription::has_purged_name);
+        self.accept_gap
+            || may_be_purged
+            || (newest.is_none() && self.job.source.start == StartAt::Earliest)
     }
 
     /// Reports a transient store error as a stop if the stop ended its retries.

@@ -185,6 +185,21 @@ impl Session {
         self.shared.groups.get(client, patterns).await
     }
 
+    /// Reads the groups of a backup before any record, for all datasets of this session.
+    ///
+    /// An application commits its input after it has written its output. With later offsets, a restored application would
+    /// skip input whose output the backup lacks.
+    #[doc(hidden)]
+    pub async fn read_groups_first(&self) {
+        // Each dataset's load reports an outage.
+        if self.job.backup.is_some()
+            && let Ok(client) = self.client().await
+        {
+            self.groups(&client).await;
+            self.shared.groups.freeze();
+        }
+    }
+
     pub(crate) fn field_searches(&self) -> &FieldSearches {
         &self.shared.field_searches
     }

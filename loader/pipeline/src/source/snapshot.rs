@@ -12,14 +12,15 @@ mod replaced_topics;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use broker_client::description::TopicDescription;
 use broker_client::protocol::copies::{CopyGap, CopyGaps, Freshness};
 use broker_client::protocol::error_code::ErrorCode;
 use broker_client::protocol::ids::{TopicId, TopicName};
-use broker_client::protocol::topic_settings::{MIRROR_GAPS, RESTORED_ENDS};
+use broker_client::protocol::topic_settings::MIRROR_GAPS;
 use broker_client::selection::Selection;
 use broker_client::{Client, ListedOffset, OffsetSpec, TopicMetadata, TopicOrigin, TopicSetting};
 use futures::{FutureExt as _, StreamExt as _, TryStreamExt as _};
-use loader_dataset::manifest::{LeftOut, Manifest, PartitionState};
+use loader_dataset::manifest::{GapReason, LeftOut, Manifest, PartitionState};
 use loader_dataset::plan::Isolation;
 
 pub use self::freshness::StaleCopy;
@@ -128,6 +129,8 @@ pub struct TopicSnapshot {
     pub topic_id: Option<TopicId>,
     /// True if `cleanup.policy` is known to contain `compact`, so that offsets may lack records.
     pub compacted: bool,
+    /// True if the job is a backup, and an application deletes the records that it has processed. They are then no loss.
+    pub is_purged: bool,
     /// Partitions by number.
     pub partitions: Vec<PartitionSnapshot>,
     /// The topic that producers write, if this one is known to be a copy.
@@ -141,6 +144,11 @@ impl TopicSnapshot {
         self.partitions
             .iter()
             .any(|found| found.partition == partition)
+    }
+
+    /// Returns true if a load passes over such a gap without the operator's consent.
+    pub(crate) fn excuses(&self, gap: GapReason) -> bool {
+        self.is_purged && gap == GapReason::Retention
     }
 
     /// The name that the topic has for its producers.
@@ -284,10 +292,7 @@ impl OffsetLookup<'_> {
             self.check_positions(metadata).map(Ok).boxed(),
         )?;
         let settings = settings.unwrap_or_default();
-        let setting = |name| TopicSetting::value_in(&settings, name).unwrap_or_default();
-        let restored: BTreeMap<_, _> = (0..)
-            .zip(setting(RESTORED_ENDS).split(',').flat_map(str::parse))
-            .collect();
+        let description = TopicDescription::new(topic, &settings);
 
         let mut partitions = Vec::with_capacity(all.len());
         for &partition in &all {
@@ -306,7 +311,7 @@ impl OffsetLookup<'_> {
                     };
                     match answers.offsets(sizes.get(&partition).copied()) {
                         Ok(offsets) => Ok(LogOffsets {
-                            restored_end: restored.get(&partition).copied().unwrap_or(0),
+                            restored_end: description.restored_end(partition),
                             ..offsets
                         }),
                         Err(error) => Err(unplannable(error)?),
@@ -323,9 +328,10 @@ impl OffsetLookup<'_> {
         Ok(TopicSnapshot {
             topic: topic.clone(),
             topic_id: metadata.topic_id,
-            compacted: setting("cleanup.policy").contains("compact"),
+            compacted: description.is_compacted(),
+            is_purged: self.job.backup.is_some() && description.is_purged(),
             origin: TopicOrigin::of_copy(topic, &settings),
-            gaps: CopyGaps::from_setting(Some(setting(MIRROR_GAPS)))
+            gaps: CopyGaps::from_setting(description.value(MIRROR_GAPS))
                 .as_slice()
                 .to_vec(),
             partitions,

@@ -2,18 +2,23 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use broker_client::description::TopicDescription;
 use broker_client::manage::Listing;
 use broker_client::protocol::ids::TopicName;
 use broker_client::protocol::record::Compression;
-use broker_client::protocol::topic_settings::{MIRROR_GROUP, MIRROR_ORIGIN, VISIBILITY};
+use broker_client::protocol::topic_settings::{
+    MIRROR_GAPS, MIRROR_GROUP, MIRROR_ORIGIN, MIRROR_PAUSED, MIRROR_RETENTION, RESTORED_ENDS,
+    VISIBILITY,
+};
 use broker_client::selection::fits;
 use broker_client::{
     BatchKind, Client, FetchOptions, IsolationLevel, Retention, TopicMetadata, TopicSetting,
 };
 use futures::StreamExt as _;
-use loader_dataset::topic_states::{GroupOffset, GroupOffsets};
+use loader_dataset::topic_states::{CopyState, GroupOffset, GroupOffsets, TopicState};
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
@@ -28,6 +33,8 @@ const SAMPLED_PARTITIONS: usize = 3;
 const SAMPLED_OFFSETS: i64 = 100;
 /// The settings that delete records. They are recorded even as defaults, because another cluster has other defaults.
 const RETENTION: [&str; 3] = ["cleanup.policy", "retention.bytes", "retention.ms"];
+/// The settings that a restored topic gets only if it becomes a copy again.
+const OF_COPY: [&str; 3] = [MIRROR_GAPS, MIRROR_PAUSED, MIRROR_RETENTION];
 
 /// The committed offsets of a cluster's groups.
 #[derive(Debug, Default)]
@@ -36,24 +43,35 @@ pub(crate) struct ClusterGroups {
     pub(crate) offsets: BTreeMap<TopicName, BTreeMap<String, GroupOffsets>>,
     /// The first reason that groups may be missing.
     pub(crate) omission: Option<String>,
+    /// The selected groups that have no such offsets, because they are share groups.
+    pub(crate) share_groups: Vec<String>,
 }
 
 /// The last reading of the groups, so that the requests do not grow with topics times groups.
 #[derive(Debug, Default)]
-pub(crate) struct GroupCache(Mutex<Option<(Instant, Arc<ClusterGroups>)>>);
+pub(crate) struct GroupCache {
+    last: Mutex<Option<(Instant, Arc<ClusterGroups>)>>,
+    is_frozen: AtomicBool,
+}
 
 impl GroupCache {
     pub(crate) async fn get(&self, client: &Client, patterns: &[String]) -> Arc<ClusterGroups> {
-        let mut cached = self.0.lock().await;
-        if let Some((_, groups)) = cached
+        let mut last = self.last.lock().await;
+        let is_frozen = self.is_frozen.load(Ordering::Relaxed);
+        if let Some((_, groups)) = last
             .as_ref()
-            .filter(|(at, _)| at.elapsed() < MAX_GROUPS_AGE)
+            .filter(|(at, _)| is_frozen || at.elapsed() < MAX_GROUPS_AGE)
         {
             return Arc::clone(groups);
         }
         let groups = Arc::new(ClusterGroups::read(client, patterns).await);
-        *cached = Some((Instant::now(), Arc::clone(&groups)));
+        *last = Some((Instant::now(), Arc::clone(&groups)));
         groups
+    }
+
+    /// Keeps the last reading for good.
+    pub(crate) fn freeze(&self) {
+        self.is_frozen.store(true, Ordering::Relaxed);
     }
 }
 
@@ -112,7 +130,7 @@ impl ClusterGroups {
             self.omit(format!("ACLs may hide groups that match `{pattern}`"));
         }
 
-        let (mut names, silent_brokers) = client.groups().await?;
+        let (mut listed, silent_brokers) = client.listed_groups().await?;
         if let Some(error) = silent_brokers.first() {
             self.omit(format!("cannot list all groups: {}", chain(error)));
         }
@@ -128,10 +146,13 @@ impl ClusterGroups {
         }
 
         // A restore into Apache Kafka keeps its own position in the mirror's group.
-        names.retain(|name| {
-            name != MIRROR_GROUP && patterns.iter().any(|pattern| fits(pattern, name))
+        listed.retain(|one| {
+            one.group != MIRROR_GROUP && patterns.iter().any(|pattern| fits(pattern, &one.group))
         });
-        Ok(names)
+        listed.sort();
+        let shared = listed.extract_if(.., |one| one.is_share_group);
+        self.share_groups = shared.map(|one| one.group).collect();
+        Ok(listed.into_iter().map(|one| one.group).collect())
     }
 
     fn omit(&mut self, reason: String) {
@@ -139,29 +160,43 @@ impl ClusterGroups {
     }
 }
 
-/// Returns the settings that describe a topic apart from its cluster and any mirror.
-pub(crate) fn lasting_settings(all: &[TopicSetting]) -> BTreeMap<String, String> {
-    let is_lasting = |setting: &&TopicSetting| {
-        let name = setting.name.as_str();
-        let is_transient = name.ends_with(".throttled.replicas")
-            || (name.starts_with("logferry.") && ![VISIBILITY, MIRROR_ORIGIN].contains(&name));
-        RETENTION.contains(&name) || (setting.set && !is_transient)
-    };
-    let lasting = all.iter().filter(is_lasting);
-    let mut settings: BTreeMap<_, _> = lasting
-        .filter_map(|setting| Some((setting.name.clone(), setting.value.clone()?)))
-        .collect();
+/// Records all that a topic's settings say about it.
+pub(crate) fn describe(state: &mut TopicState, all: &[TopicSetting]) {
+    let name = state.name.clone();
+    let description = TopicDescription::new(&name, all);
+    let mut settings = description.own_settings();
+    let mut inherited = description.inherited_settings();
+    settings.extend(inherited.extract_if(.., |name, _| RETENTION.contains(&name.as_str())));
 
+    // A copy that follows its source's deletions has no limits. Without its mirror, it needs those of its source.
+    let mut of_copy =
+        BTreeMap::from_iter(settings.extract_if(.., |name, _| OF_COPY.contains(&name.as_str())));
     let retention = Retention::of(all);
     if retention.follows_source {
         for (name, limit) in [
             ("retention.ms", retention.ms),
             ("retention.bytes", retention.bytes),
         ] {
+            of_copy.insert(name.to_owned(), "-1".to_owned());
             settings.insert(name.to_owned(), limit.unwrap_or(-1).to_string());
         }
     }
-    settings
+
+    settings.retain(|name, _| !is_transient(name));
+    state.settings = Some(settings);
+    state.inherited = inherited;
+    state.copy = description.copied_from().map(|source| CopyState {
+        source: source.to_owned(),
+        settings: of_copy,
+    });
+    state.is_purged = description.is_purged();
+    state.restored_ends = description.value(RESTORED_ENDS).map(str::to_owned);
+}
+
+/// Returns true for a setting that serves a reassignment, a mirror or a restore rather than the topic.
+fn is_transient(name: &str) -> bool {
+    name.ends_with(".throttled.replicas")
+        || (name.starts_with("logferry.") && ![VISIBILITY, MIRROR_ORIGIN].contains(&name))
 }
 
 /// Returns the codec of a topic's last batches. If they differ, a compressed one wins.

@@ -79,7 +79,7 @@ fn long_backup_drill_brings_fifty_topics_and_three_groups_back() {
 
     let restore = |new: &Site| {
         let line = old.restore_line(new) + " --rate 2MiB";
-        run_through_kills(&old, &line, Duration::from_millis(60));
+        run_through_kills(&old, &line, Duration::from_millis(35));
     };
     let compare = |name: &str, new: &Site, registry: &str, data: &Path| {
         let found = unread(new, registry);
@@ -102,10 +102,7 @@ fn long_backup_drill_brings_fifty_topics_and_three_groups_back() {
     drop(broker);
 
     let mut kafka = Kafka::start(&KafkaOptions::default()).unwrap();
-    let new = Site {
-        brokers: vec![kafka.bootstrap().to_owned()],
-        ..Site::new(0)
-    };
+    let new = Site::at(kafka.bootstrap());
     restore(&new);
     kafka.restart(0).unwrap();
     let address = free_address();

@@ -2,6 +2,8 @@
 //!
 //! Whenever the checks say OK, `DuckDB` must find every record that is due, once, but for the gaps that `verify` names.
 
+mod backups;
+
 use std::fs;
 use std::time::Duration;
 
@@ -62,7 +64,10 @@ pub(super) fn live_through(
     };
     operator.is_healthy_after("the routine work");
     operator.standby_lacks_the_retention();
-    let _brokers = operator.zookeeper_loses_its_data(brokers);
+    let brokers = operator.zookeeper_loses_its_data(brokers);
+    operator.applications_purge_delete_and_rewind();
+    let _brokers = operator.offline_cluster_is_lost(brokers);
+    operator.datacentre_moves();
     operator.outages_outlast_the_retention();
     operator.topic_is_recreated();
     operator.topic_is_deleted();
@@ -144,10 +149,7 @@ impl Operator<'_> {
         self.is_healthy_after("a standby without the retention");
     }
 
-    fn zookeeper_loses_its_data(&mut self, mut brokers: [Process; 3]) -> [Process; 3] {
-        for broker in &mut brokers {
-            broker.terminate(PATIENCE).unwrap();
-        }
+    fn use_new_chroot(&self) {
         let chroot_line = |text: &str| {
             text.lines()
                 .find(|line| line.starts_with("zookeeper ="))
@@ -159,6 +161,15 @@ impl Operator<'_> {
             let file = self.offline.path(&format!("broker{id}.toml"));
             let text = fs::read_to_string(&file).unwrap();
             fs::write(file, text.replace(&chroot_line(&text), &new_chroot)).unwrap();
+        }
+    }
+
+    fn zookeeper_loses_its_data(&mut self, mut brokers: [Process; 3]) -> [Process; 3] {
+        for broker in &mut brokers {
+            broker.terminate(PATIENCE).unwrap();
+        }
+        self.use_new_chroot();
+        for id in 2..=4 {
             self.offline
                 .ok(&format!("cluster join --rebuild --config broker{id}.toml"));
         }

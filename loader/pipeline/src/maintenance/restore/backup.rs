@@ -31,6 +31,8 @@ pub struct Backup {
     pub missing: MissingRecords,
     /// Describes the settings and groups that the last load could not read.
     pub omissions: Vec<String>,
+    /// Names the share groups, whose state it lacks.
+    pub omitted_share_groups: Option<String>,
 }
 
 /// The records that a dataset lacks on purpose.
@@ -96,6 +98,7 @@ impl Backup {
                 topics: topics_of(&newest)?,
                 missing: MissingRecords::default(),
                 omissions: Vec::new(),
+                omitted_share_groups: None,
             };
             backup.add_topic_states().await?;
             if let Some(first_run) = backup.last_recreation().await? {
@@ -105,6 +108,10 @@ impl Backup {
             backup.add_table(&snapshot, &newest).await?;
             let stored = backup.files.iter().map(|file| file.rows).sum();
             backup.missing.removed_records = loaded.saturating_sub(stored);
+            let is_purged = |topic: &ArchivedTopic| topic.state.iter().any(|state| state.is_purged);
+            if backup.topics.iter().all(is_purged) {
+                backup.missing = MissingRecords::default();
+            }
             if let Some(wanted) = backup.selection.times_ms.as_ref().filter(|_| {
                 newest.grouping.event_time == [EventTimeSource::RecordTimestamp]
                     && newest.grouping.keys.iter().any(|key| key.time.is_some())
@@ -168,11 +175,17 @@ impl Backup {
                 state.groups.clear();
                 state.partitions = topic.ends.len();
             }
+            let is_same_topic = state.topic_id.is_none_or(|id| id == topic.topic_id);
+            let missed = &mut state.deletes.missed;
+            missed.retain(|missed| is_same_topic && self.selection.has_run(RunNumber(missed.run)));
+            state.copy.take_if(|_| !is_same_topic);
+
             // The runs still list the partitions that a recreated topic lacks.
             while topic.ends.len() > state.partitions && topic.ends.last() == Some(&0) {
                 topic.ends.pop();
             }
         }
+        self.omitted_share_groups = states.omitted_share_groups();
         self.omissions = states.omissions;
         Ok(())
     }

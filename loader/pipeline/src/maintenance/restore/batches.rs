@@ -64,7 +64,9 @@ impl<'a> PartitionBatches<'a> {
                 "`logferry verify JOB` names the files",
             ));
         }
-        let bytes = record.value.map_or(0, <[u8]>::len);
+        let is_deleted = self.topic.is_deleted(self.partition, record.offset);
+        let value = record.value.filter(|_| !is_deleted);
+        let bytes = value.map_or(0, <[u8]>::len);
         if self.open.as_ref().is_some_and(|open| {
             record.offset >= open.limit || open.builder.size_estimate() + bytes > BATCH_BYTES
         }) {
@@ -84,12 +86,7 @@ impl<'a> PartitionBatches<'a> {
         let before = builder.size_estimate();
         builder.skip_to(i32::try_from(record.offset - *base_offset).unwrap_or(i32::MAX));
         builder
-            .push(
-                record.timestamp_ms,
-                record.key,
-                record.value,
-                &record.headers,
-            )
+            .push(record.timestamp_ms, record.key, value, &record.headers)
             .map_err(failed)?;
         self.next_offset = record.offset + 1;
         Ok(builder.size_estimate() - before)

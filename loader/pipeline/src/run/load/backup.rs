@@ -1,7 +1,6 @@
 //! Records the state of a dataset's topics, after a load of a job with `[backup]`.
 
 use broker_client::protocol::record::Compression;
-use broker_client::protocol::topic_settings::RESTORED_ENDS;
 use broker_client::selection::fits;
 use broker_client::{Client, TopicMetadata, TopicSetting};
 use futures::future::BoxFuture;
@@ -11,7 +10,7 @@ use super::Load;
 use crate::error::{Error, chain, refused};
 use crate::joined;
 use crate::run::session::Session;
-use crate::source::topic_state::{ClusterGroups, lasting_settings, sample_codec};
+use crate::source::topic_state::{ClusterGroups, describe, sample_codec};
 
 const REMEDY: &str = "if a partition has no leader, see `logferry cluster status`; if a right is missing, grant DescribeConfigs on the topics and Describe on the groups, or name fewer in `backup.groups`";
 /// The time for which a backup keeps a group that the cluster has lost or deleted: Kafka's default retention of offsets.
@@ -38,11 +37,14 @@ impl Load {
                     .read_topic_states(session, &earlier, has_new_records)
                     .await?;
                 states.write(&place).await?;
+                if let Some(omission) = states
+                    .omitted_share_groups()
+                    .filter(|_| states.share_groups != earlier.share_groups)
+                {
+                    tracing::warn!(dataset = self.location, "{omission}");
+                }
                 require_whole(&states)
             };
-            if self.job.backup.is_none() {
-                return Ok(());
-            }
             let recorded = self.stop.run_until_cancelled(Box::pin(record)).await;
             recorded.unwrap_or(Ok(())).map_err(|error| {
                 error.after_commit(
@@ -54,13 +56,15 @@ impl Load {
     }
 
     /// Reads all that a backup records, and writes nothing.
-    pub fn check_backup<'a>(&'a self, session: &'a Session) -> BoxFuture<'a, Result<(), Error>> {
+    pub fn check_backup<'a>(
+        &'a self,
+        session: &'a Session,
+    ) -> BoxFuture<'a, Result<TopicStates, Error>> {
         Box::pin(async move {
-            require_whole(
-                &self
-                    .read_topic_states(session, &TopicStates::default(), false)
-                    .await?,
-            )
+            let states = self
+                .read_topic_states(session, &TopicStates::default(), false)
+                .await?;
+            require_whole(&states).map(|()| states)
         })
     }
 
@@ -76,6 +80,7 @@ impl Load {
             recorded_at_ms: self.now_ms,
             topics: earlier.topics.clone(),
             omissions: Vec::from_iter(groups.omission.clone()),
+            share_groups: groups.share_groups.clone(),
         };
 
         for topic in client.topics(Some(&self.topics)).await? {
@@ -88,26 +93,13 @@ impl Load {
             let known = earlier
                 .of(&topic.name)
                 .filter(|known| known.topic_id == topic.topic_id);
-            let mut state = known.cloned().unwrap_or_else(|| TopicState {
-                name: topic.name.clone(),
-                topic_id: topic.topic_id,
-                partitions: 0,
-                codec: None,
-                settings: None,
-                restored_ends: None,
-                groups: [].into(),
-                missing_since_ms: [].into(),
-            });
+            let unknown = || TopicState::new(topic.name.clone(), topic.topic_id);
+            let mut state = known.cloned().unwrap_or_else(unknown);
 
             match client.topic_settings(&topic.name).await {
                 // Such a topic does not have its settings and groups yet.
                 Ok(settings) if TopicSetting::is_being_restored(&settings) => continue,
-                Ok(settings) => {
-                    state.settings = Some(lasting_settings(&settings));
-                    state.restored_ends = TopicSetting::value_in(&settings, RESTORED_ENDS)
-                        .filter(|ends| !ends.is_empty())
-                        .map(str::to_owned);
-                }
+                Ok(settings) => describe(&mut state, &settings),
                 Err(error) => states.omissions.push(format!(
                     "cannot read the settings of {}: {}",
                     topic.name,
@@ -170,19 +162,10 @@ mod tests {
 
     #[test]
     fn a_group_expires_when_it_has_been_missing_for_a_week() {
-        let mut state = TopicState {
-            name: "views".parse().unwrap(),
-            topic_id: None,
-            partitions: 1,
-            codec: None,
-            settings: None,
-            restored_ends: None,
-            groups: [].into(),
-            missing_since_ms: [].into(),
-        };
+        let mut state = TopicState::new("views".parse().unwrap(), None);
         let present = ClusterGroups {
             offsets: [(state.name.clone(), [("a".to_owned(), [].into())].into())].into(),
-            omission: None,
+            ..ClusterGroups::default()
         };
         let missing = ClusterGroups::default();
         let hidden = ClusterGroups {

@@ -21,14 +21,14 @@ use crate::source::snapshot::SourceSnapshot;
 
 /// Probed runs lie apart by their distance from the last load, divided by this. A year of hourly loads has about 70 of them.
 const PROBE_DENSITY: u64 = 8;
-const GUIDE: &str = "`logferry docs move-to-a-new-cluster`";
+pub(super) const GUIDE: &str = "`logferry docs move-to-a-new-cluster`";
 
 /// The result of the search in all topics.
 #[derive(Default)]
-struct Migration {
-    proposal: Proposal,
+pub(super) struct Migration {
+    pub(super) proposal: Proposal,
     /// True if the plan would read records that the dataset has.
-    reloads_records: bool,
+    pub(super) reloads_records: bool,
     /// True if a topic has another name than in the old cluster.
     is_renamed: bool,
 }
@@ -57,10 +57,7 @@ impl Load {
         }
 
         let last_load = own_load.as_ref().unwrap_or(newest);
-        let mut earlier_runs = Vec::new();
-        for number in probed_runs(last_load.number) {
-            earlier_runs.extend(read_without_files(&driver.place, number).await?);
-        }
+        let earlier_runs = earlier_runs(&driver.place, last_load).await?;
         let search = NewClusterSearch {
             load: self,
             earlier_runs: &earlier_runs,
@@ -195,6 +192,18 @@ impl NewClusterSearch<'_> {
     }
 }
 
+/// Reads the runs whose records are looked for.
+pub(super) async fn earlier_runs(
+    place: &DatasetLocation,
+    last_load: &Manifest,
+) -> Result<Vec<Manifest>, Error> {
+    let mut runs = Vec::new();
+    for number in probed_runs(last_load.number) {
+        runs.extend(read_without_files(place, number).await?);
+    }
+    Ok(runs)
+}
+
 /// Reads a manifest without its files; `None` if it is damaged, because a load requires only the newest to be valid.
 async fn read_without_files(
     place: &DatasetLocation,
@@ -242,7 +251,7 @@ fn positions_of<'a>(
 }
 
 /// Returns records that these runs have read, and that no rewind has taken back.
-fn probes(runs: &[Manifest], positions: &[&PartitionState]) -> LoadedRecords {
+pub(super) fn probes(runs: &[Manifest], positions: &[&PartitionState]) -> LoadedRecords {
     let mut probes = LoadedRecords::default();
     for run in runs {
         for position in positions {
@@ -281,11 +290,9 @@ impl Migration {
             );
         }
 
-        let Proposal { lines, doubts } = &self.proposal;
         let problem = format!(
             "{changed}, which has records that are loaded already, so --accept-cluster alone would double them"
         );
-        let save = format!("run `printf '%s\\n' {} >> offsets.txt`", lines.join(" "));
         let load = if self.is_renamed {
             "set `source.start = \"offsets:offsets.txt\"`, and load once with --accept-cluster"
                 .to_owned()
@@ -294,6 +301,13 @@ impl Migration {
                 "set `source.continues_cluster = \"{old}\"`, and load once with --continue-at offsets.txt"
             )
         };
+        self.advise(problem, &load)
+    }
+
+    /// Returns the steps that move the job. They end with those of the `load`.
+    pub(super) fn advise(&self, problem: String, load: &str) -> Error {
+        let Proposal { lines, doubts } = &self.proposal;
+        let save = format!("run `printf '%s\\n' {} >> offsets.txt`", lines.join(" "));
         if doubts.is_empty() {
             return refused(
                 problem,

@@ -156,6 +156,9 @@ impl Load {
         check_job(&driver.dataset, job, newest)?;
 
         let source = self.query_source(driver, newest).await?;
+        if let Some(newest) = newest {
+            Box::pin(self.refuse_moved_source(driver, newest, &source)).await?;
+        }
         let plan_with = |accept_gap| {
             plan(&PlanRequest {
                 job,

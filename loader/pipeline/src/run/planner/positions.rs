@@ -197,7 +197,11 @@ impl PartitionPlanner<'_> {
         let broken = self.log.break_after(previous, self.topic.topic_id);
         match broken.or_else(|| self.accepted_gap_of_copy(previous.end)) {
             None => PositionDecision::Go(self.planned(Some(previous), previous.end)),
-            Some((reason, start)) if self.request.accept_gap || self.log.continue_at.is_some() => {
+            Some((reason, start))
+                if self.request.accept_gap
+                    || self.log.continue_at.is_some()
+                    || self.topic.excuses(reason) =>
+            {
                 let gap = AcceptedGap {
                     topic: self.topic.topic.clone(),
                     partition: self.partition,
@@ -245,6 +249,7 @@ impl PartitionPlanner<'_> {
         }
         planned.leader_epoch = self.log.leader_epoch;
         planned.holes_allowed = self.topic.compacted
+            || self.topic.is_purged
             || start < self.log.restored_end
             || self.request.job.source.allow_holes;
         planned

@@ -54,6 +54,7 @@ fn source(logs: &[Result<LogOffsets, &str>]) -> SourceSnapshot {
             topic: topic("t"),
             topic_id: Some(TopicId(Uuid::from_u128(1))),
             compacted: false,
+            is_purged: false,
             partitions: partitions.collect(),
         }],
         missing: Vec::new(),

@@ -5,10 +5,11 @@ use std::time::Duration;
 
 use broker_client::OffsetSpec;
 use broker_client::protocol::TopicName;
+use broker_client::protocol::copies::Freshness;
 use jiff::Timestamp;
 use serde::Serialize;
 
-use super::{LookupResults, OffsetLookup, SourceSnapshot};
+use super::{LookupResults, OffsetLookup, SourceSnapshot, TopicSnapshot};
 use crate::error::Error;
 
 /// The time within which a working mirror reports again.
@@ -43,14 +44,23 @@ impl fmt::Display for StaleCopy {
     }
 }
 
+impl TopicSnapshot {
+    fn freshness(&self) -> Option<Freshness> {
+        let logs = self.partitions.iter();
+        logs.filter_map(|p| p.offsets.as_ref().ok()?.freshness)
+            .min()
+    }
+
+    pub(crate) fn is_stale_copy(&self, now_ms: i64) -> bool {
+        self.freshness()
+            .is_some_and(|oldest| oldest.is_stale(now_ms))
+    }
+}
+
 impl SourceSnapshot {
     pub(crate) fn stale_copies(&self, now_ms: i64) -> impl Iterator<Item = StaleCopy> {
         self.topics.iter().filter_map(move |topic| {
-            let oldest = topic
-                .partitions
-                .iter()
-                .filter_map(|p| p.offsets.as_ref().ok()?.freshness)
-                .min()?;
+            let oldest = topic.freshness()?;
             oldest.is_stale(now_ms).then(|| StaleCopy {
                 topic: topic.topic.to_string(),
                 complete_until_ms: oldest.time_ms(),
