@@ -18,6 +18,12 @@ const BOUND: u64 = 356 * MIB;
 /// The code of an unoptimised build takes some 50 MiB more than that of a release.
 const DEBUG_CODE: u64 = 32 * MIB;
 
+/// Returns the allowance for the code of the binary under test.
+fn debug_code() -> u64 {
+    let is_debug = std::env::var_os("LOGFERRY_TEST_BINARY").is_none();
+    u64::from(is_debug) * DEBUG_CODE
+}
+
 /// Runs a load and returns its result and peak memory. Samples every few milliseconds, so only growth just
 /// before the exit can be missed.
 fn load_measured(job: &Job, mut load: Command) -> (Loaded, u64) {
@@ -53,12 +59,7 @@ fn assert_bounded(job: &Job, rows: u64) {
     let loaded = loaded.expect(0);
     assert_eq!(loaded.rows(), rows);
     assert!(peak > 10 * MIB, "nothing was measured: {peak}");
-    let is_debug = std::env::var_os("LOGFERRY_TEST_BINARY").is_none();
-    assert!(
-        peak < BOUND + u64::from(is_debug) * DEBUG_CODE,
-        "{} MiB resident",
-        peak / MIB
-    );
+    assert!(peak < BOUND + debug_code(), "{} MiB resident", peak / MIB);
     println!("{rows} rows: {} MiB resident at most", peak / MIB);
     job.verify();
 }
@@ -166,7 +167,7 @@ fn small_records_that_decode_to_large_rows() {
     let (loaded, peak) = load_measured(&job, job.load_command(&[]));
     loaded.expect(0);
     assert!(
-        (10 * MIB..164 * MIB).contains(&peak),
+        (10 * MIB..164 * MIB + debug_code()).contains(&peak),
         "{} MiB resident",
         peak / MIB
     );
