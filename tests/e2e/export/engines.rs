@@ -129,7 +129,7 @@ fn flights() -> (BTreeMap<i64, Vec<String>>, Vec<String>) {
 }
 
 #[test]
-#[ignore = "fetches Hive 3 and Spark 3, and takes a quarter of an hour: tests/long export_flights"]
+#[ignore = "fetches Hive 3 and Spark 3, and takes half an hour: tests/long export_flights"]
 fn long_export_flights_are_found_once_and_in_their_hours() {
     let Some(cluster) = Cluster::start("long_export_flights_are_found_once_and_in_their_hours")
     else {
@@ -182,7 +182,15 @@ fn long_export_flights_are_found_once_and_in_their_hours() {
     assert_rows("Spark", &cluster.spark(query), &expected);
 
     let copy = cluster.dir.path().join("copy").display().to_string();
-    cluster.hdfs.dfs(&["-get", "/flights", &copy]).unwrap();
+    fs::create_dir(&copy).unwrap();
+    // One command for the whole year would outlast the helper's patience.
+    let days = cluster
+        .hdfs
+        .dfs(&["-ls", "-C", "-d", "/flights/dt=*"])
+        .unwrap();
+    for day in days.lines() {
+        cluster.hdfs.dfs(&["-get", day, &copy]).unwrap();
+    }
     let program = "import sys, duckdb
 duckdb.sql('set enable_progress_bar = false')
 files = f\"read_parquet('{sys.argv[1]}/dt=*/hour=*/*.parquet', hive_types_autocast = false)\"

@@ -56,10 +56,7 @@ pub(crate) fn the_table_follows_the_export(metastore: &Metastore) {
     site.run("fix", &["--execute"]).expect(0);
     site.prove("after the outage");
     let columns = metastore.ask(&["columns", "hours"]).unwrap();
-    assert!(
-        columns.contains("amount string\n") && columns.contains("tip bigint\n"),
-        "{columns}"
-    );
+    assert_has(&columns, "amount string\n");
 
     // A new table gets the directories that are left.
     fs::remove_dir_all(site.directory(0)).unwrap();
@@ -96,5 +93,13 @@ fn a_table_that_does_not_fit_is_refused(metastore: &Metastore, mut site: Site) {
     assert_eq!(
         (&*hours(metastore, "hours"), site.is_marked(3)),
         ("01 02 03", true)
+    );
+
+    // The column that the job has gained comes with the first hour that has it.
+    site.add(&[4]);
+    site.load_at(6).expect(0);
+    assert_has(
+        &metastore.ask(&["columns", "hours"]).unwrap(),
+        "tip bigint\n",
     );
 }

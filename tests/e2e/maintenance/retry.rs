@@ -344,7 +344,7 @@ fn an_erasure_and_a_retry_notice_each_other() {
         .job
         .run("retry", &[])
         .expect(75)
-        .says(&["an erasure, or the last step of a fix, is at work"]);
+        .says(&["the last step of a fix is at work"]);
     wake(erase).expect(0);
     assert!(!fixture.stores("", "7770003777"));
     fixture.job.verify();

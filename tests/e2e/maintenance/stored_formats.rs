@@ -502,7 +502,7 @@ fn a_backup_of_0_10_is_restored_with_its_missing_group() {
         report["continues_cluster"]
     );
     job.edit("[source]", &key);
-    job.edit("[output]", "[backup]\n[output]");
+    job.edit("[output]", "[backup]\n[grouping]\nkeys = []\n[output]");
     job.run("load", &[]).expect(0);
     let stored = fs::read(format!("{}/.logferry/backup.json", job.dataset)).unwrap();
     let states: TopicStates = decode(&stored).unwrap();

@@ -158,7 +158,7 @@ fn a_second_erasure_waits_and_a_paused_one_cannot_put_rows_back() {
     plain
         .run("erase", &erasing("n", "2"))
         .expect(75)
-        .says(&["an erasure, or the last step of a fix, is at work"]);
+        .says(&["the last step of a fix is at work"]);
     wake(working).expect(0);
 
     let sleeper = asleep_at(plain.command("erase", &erasing("n", "2")), "erase.recorded");

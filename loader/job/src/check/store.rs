@@ -156,6 +156,10 @@ pub(super) async fn directories(
 
 /// Probes the root of a dataset's export, and compares the planned columns with its Hive table.
 pub(super) async fn export(dataset: &OpenDataset, plan: &Plan, findings: &mut Findings<'_>) {
+    // A bucket's policy may forbid the search for a directory, and no export can have begun there.
+    if dataset.place.is_in_bucket() && dataset.session.job().export.is_none() {
+        return;
+    }
     let checked = async {
         let inside = nearest(&dataset.place).await?;
         Ok::<_, Failure>(export::check(dataset, plan, &inside).await?)

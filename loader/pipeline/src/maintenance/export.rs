@@ -267,7 +267,7 @@ async fn export_all(
     };
 
     let exported = exported.await;
-    if staging.is_none() {
+    if staging.is_none() || dataset.session.job().export.is_none() {
         return exported;
     }
     let report = noted(place, exported).await?;
