@@ -109,7 +109,7 @@ struct Summary {
     worst: Worst,
     /// The clusters that the destination now continues.
     old_clusters: BTreeSet<String>,
-    /// The sentences that name share groups. Every dataset has one.
+    /// The sentences that name share groups, as a set, because every dataset repeats them.
     omitted_share_groups: BTreeSet<String>,
 }
 

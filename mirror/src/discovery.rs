@@ -22,6 +22,8 @@ pub(crate) enum ConfigScope {
 /// A snapshot of the source's metadata.
 #[derive(Debug)]
 pub(crate) struct SourceMetadata {
+    /// The id of the cluster that the source's address leads to now.
+    pub(crate) cluster_id: Option<String>,
     /// The topics to copy.
     pub(crate) chosen: Vec<TopicMetadata>,
     /// Topics for which the source returned an error. They must not be treated as deleted.
@@ -67,6 +69,7 @@ pub(crate) async fn discover(
         }
     }
     Ok(SourceMetadata {
+        cluster_id: client.cluster().await?.cluster_id,
         chosen,
         unclear,
         unmet,

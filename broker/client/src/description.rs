@@ -114,21 +114,16 @@ impl<'a> TopicDescription<'a> {
     pub fn is_purged(&self) -> bool {
         let origin = TopicOrigin::of_copy(self.name, self.settings);
         let name = origin.as_ref().map_or(self.name, |origin| &origin.topic);
+        let has_suffix = PURGED_SUFFIXES
+            .iter()
+            .any(|suffix| name.as_str().ends_with(suffix));
 
         // Kafka Streams turns the retention off, which tells its topics from others with such a name. A copy with a
         // retention of its own no longer shows that.
         let retention = Retention::of(self.settings);
         let has_no_expiry = self.value("retention.ms").is_some() && retention.ms.is_none();
         let hides_retention = self.copied_from().is_some() && !retention.follows_source;
-        Self::has_purged_name(name) && !self.is_compacted() && (has_no_expiry || hides_retention)
-    }
-
-    /// Returns true if the name is one that Kafka Streams gives to a purged topic.
-    #[must_use]
-    pub fn has_purged_name(name: &TopicName) -> bool {
-        PURGED_SUFFIXES
-            .iter()
-            .any(|suffix| name.as_str().ends_with(suffix))
+        has_suffix && !self.is_compacted() && (has_no_expiry || hides_retention)
     }
 }
 

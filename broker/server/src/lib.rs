@@ -31,6 +31,9 @@
 //! Other crates interpret records (the loader), define the on-disk format (`broker-log`), decide the rules of
 //! replication (`broker-replication`) and read configuration files (`jobs`).
 
+// A connection's future nests every handler, and proving it `Send` goes deeper than the default of 128.
+#![recursion_limit = "256"]
+
 mod access;
 mod admin;
 mod background;

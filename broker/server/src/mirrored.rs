@@ -435,7 +435,12 @@ impl FollowRequest<'_> {
         }
         if settings.is_some()
             && let Err(error) = topics.configure(&here.name, false, |now| {
-                let merged = with_own(overrides, now, &[]);
+                let mut merged = with_own(overrides, now, &[]);
+                settings::InheritedRetention::new(
+                    settings.unwrap_or_default(),
+                    &self.mirrors.config,
+                )
+                .keep_restored(&mut merged, now);
                 settings::warn_of_replaced_retention(&here.name, now, &merged);
                 Ok(merged)
             })

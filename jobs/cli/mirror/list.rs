@@ -2,7 +2,9 @@
 
 use broker_client::manage::Listing;
 use broker_client::protocol::copies::{CopyGaps, Freshness};
-use broker_client::protocol::topic_settings::{MIRROR, MIRROR_GAPS, MIRROR_PAUSED};
+use broker_client::protocol::topic_settings::{
+    MIRROR, MIRROR_GAPS, MIRROR_PAUSED, RESTORE_SOURCE_PREFIX,
+};
 use broker_client::{Client, IsolationLevel, OffsetSpec, Retention, TopicMetadata, TopicSetting};
 use broker_common::quantity::Period;
 use bytesize::ByteSize;
@@ -84,7 +86,17 @@ impl CopyList {
         for gap in self.copies.iter().flat_map(|row| &row.gaps) {
             out::line(&format!("lost before they were copied: {gap}"))?;
         }
-        if self.copies.iter().any(|row| row.state == "stale") {
+        let (restoring, copies): (Vec<_>, Vec<_>) = self
+            .copies
+            .iter()
+            .partition(|row| row.source_cluster.starts_with(RESTORE_SOURCE_PREFIX));
+        for row in restoring {
+            out::line(&format!(
+                "{} is only partly restored; let `logferry restore` finish, or repeat it",
+                row.topic
+            ))?;
+        }
+        if copies.iter().any(|row| row.state == "stale") {
             out::line(
                 "`logferry mirror status` says why a copy is stale; run `logferry mirror promote` only if its source is gone for good",
             )?;

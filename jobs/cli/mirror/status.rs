@@ -44,23 +44,23 @@ impl MirrorStatus {
             async { Ok::<_, Failure>((self.page("mirrors").await?, self.page("metrics").await?)) };
         let (problems, lines) = match pages.await {
             Ok((lines, metrics)) => (verdict::problems(&lines, &metrics, self.max_lag), lines),
-            Err(failure) if self.max_lag.is_some() => {
-                (vec![verdict::of_unreachable(&failure)], String::new())
+            Err(failure) => {
+                self.print(&[verdict::of_unreachable(&failure)], "")?;
+                return self.max_lag.map(|_| Some(CRITICAL)).ok_or(failure);
             }
-            Err(failure) => return Err(failure),
         };
 
-        if self.json {
-            let severity = problems.iter().map(|problem| problem.severity).max();
-            out::json(&json!({"severity": severity, "problems": problems}))?;
-        } else {
-            self.print(&problems, &lines)?;
-        }
+        self.print(&problems, &lines)?;
         let fails = self.max_lag.is_some() && problems.iter().any(HealthProblem::is_critical);
         Ok(fails.then_some(CRITICAL))
     }
 
     fn print(&self, problems: &[HealthProblem], lines: &str) -> std::io::Result<()> {
+        if self.json {
+            let severity = problems.iter().map(|problem| problem.severity).max();
+            return out::json(&json!({"severity": severity, "problems": problems}));
+        }
+
         // A monitor takes everything after a bar for performance data.
         let line = |problem: &HealthProblem| problem.to_string().replace('|', "/");
         let (critical, warnings): (Vec<_>, Vec<_>) =

@@ -75,9 +75,10 @@ impl ExistingTopic {
             .iter()
             .all(|(name, value)| setting(name) == *value);
         Ok(match setting(MIRROR) {
-            source @ Some(_) if source == copied_from && is_same => match is_complete {
-                true => RestoreState::Complete,
-                false => RestoreState::NewCopy,
+            source @ Some(_) if source == copied_from && is_same => match setting(RESTORED_ENDS) {
+                None => RestoreState::NewCopy,
+                Some(_) if is_complete => RestoreState::Complete,
+                Some(_) => RestoreState::OtherTopic,
             },
             Some(source) if source != wanted.cluster_id => RestoreState::OtherTopic,
             Some(_) if is_same => RestoreState::Unfinished,

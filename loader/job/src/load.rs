@@ -365,8 +365,7 @@ async fn load_dataset(session: &Session, load: &Load) -> (LoadReport, Outcome) {
     )
 }
 
-/// Adds the dataset to the failure of its load, if the job has one per topic.
-/// Records all of a backup that is not in its records.
+/// Records the parts of a backup that are not records.
 async fn finish_backup(session: &Session, load: &Load, has_new_records: bool) -> Result<(), Error> {
     if load.job.backup.is_none() {
         return Ok(());
@@ -378,6 +377,7 @@ async fn finish_backup(session: &Session, load: &Load, has_new_records: bool) ->
     load.stop.run_until_cancelled(noted).await.unwrap_or(Ok(()))
 }
 
+/// Adds the dataset to the failure of its load, if the job has one per topic.
 fn with_dataset_name(load: &Load, failure: Failure) -> Failure {
     match load.location == load.job.output.dataset || failure.exit() == Exit::Partial {
         true => failure,

@@ -66,6 +66,19 @@ impl ControlLoop {
             );
         }
 
+        // Loads tell a moved datacentre by the cluster that a copy names.
+        if let Some(now) = metadata
+            .cluster_id
+            .clone()
+            .filter(|now| *now != self.cluster_id)
+        {
+            warn!(
+                before = self.cluster_id,
+                now, "the source's address leads to another cluster"
+            );
+            self.cluster_id = now;
+        }
+
         self.forget_all_but(&metadata);
         let SourceMetadata {
             chosen,

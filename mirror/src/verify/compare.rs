@@ -11,8 +11,8 @@ use std::cmp::Ordering;
 use std::collections::VecDeque;
 use std::ops::Range;
 
-use broker_client::RangeFetch;
 use broker_client::protocol::record::{self, Record, RecordBatch};
+use broker_client::{BatchKind, RangeFetch};
 use broker_common::causes::in_full;
 
 use super::report::{Compared, Side, What};
@@ -25,8 +25,6 @@ const LARGEST_DECOMPRESSED: usize = 512 << 20;
 pub(super) struct MayLack {
     pub(super) source: bool,
     pub(super) copy: bool,
-    /// The offset up to which a restore has filled the copy. It has only committed records, outside any transaction.
-    pub(super) restored_end: i64,
 }
 
 /// Reads both sides to the end. A read error counts as a difference and ends the comparison.
@@ -52,6 +50,8 @@ pub(super) struct LogCursor {
     /// The remaining records of a decoded batch.
     records: VecDeque<OwnRecord>,
     bytes: u64,
+    /// The offset up to which a restore has filled the copy. There it has only committed records, outside any transaction.
+    restored_end: i64,
 }
 
 /// A read error and its position.
@@ -74,7 +74,7 @@ struct OwnRecord {
 }
 
 impl LogCursor {
-    pub(super) fn new(side: Side, range: Range<i64>, fetch: RangeFetch) -> Self {
+    pub(super) fn new(side: Side, range: Range<i64>, fetch: RangeFetch, restored_end: i64) -> Self {
         Self {
             side,
             range,
@@ -82,6 +82,7 @@ impl LogCursor {
             batch: None,
             records: VecDeque::new(),
             bytes: 0,
+            restored_end,
         }
     }
 
@@ -90,7 +91,14 @@ impl LogCursor {
         if !self.is_between_batches() {
             return Ok(());
         }
-        let next = self.fetch.next().await;
+        let next = loop {
+            match self.fetch.next().await {
+                Ok(Some(fetched))
+                    if fetched.kind != BatchKind::Data
+                        && fetched.batch.header().base_offset < self.restored_end => {}
+                next => break next,
+            }
+        };
         let next = next.map_err(|error| self.broken(self.fetch.position(), in_full(&error)))?;
         self.batch = next.map(|fetched| fetched.batch);
         self.bytes += self
@@ -122,6 +130,7 @@ impl LogCursor {
         for record in &batch.records(LARGEST_DECOMPRESSED)? {
             let record = record?;
             if self.range.contains(&record.offset) {
+                let transactional = transactional && record.offset >= self.restored_end;
                 let own = OwnRecord::new(&record, transactional, control);
                 self.records.push_back(own);
             }
@@ -238,10 +247,9 @@ impl LogComparison {
             self.source.records.pop_front(),
             self.copy.records.pop_front(),
         );
-        let (Some(source), Some(mut copy)) = (source, copy) else {
+        let (Some(source), Some(copy)) = (source, copy) else {
             return;
         };
-        copy.transactional |= source.transactional && copy.offset < self.may_lack.restored_end;
         if source == copy {
             self.found.records += 1;
         } else {
@@ -259,9 +267,6 @@ impl LogComparison {
         let Some(record) = reader.records.pop_front() else {
             return;
         };
-        if record.transactional && record.offset < self.may_lack.restored_end {
-            return;
-        }
         if allowed {
             self.found.compacted += 1;
         } else {

@@ -93,22 +93,47 @@ pub fn verify<'a>(
         let copy_settings = both.settings(Side::Copy).await?;
         let original = TopicDescription::new(&both.original, &source_settings);
         let copy = TopicDescription::new(topic, &copy_settings);
-        let may_lack = |partition| MayLack {
+        let may_lack = MayLack {
             source: original.is_compacted(),
             copy: copy.is_compacted() || original.is_purged(),
-            restored_end: copy.restored_end(partition),
         };
 
         // Query the copy first: the source can only move further ahead meanwhile.
-        let copied = both.ends(Side::Copy, &partitions).await?;
-        let there = both.ends(Side::Source, &partitions).await?;
-        let pairs = partitions.iter().zip(there.into_iter().zip(copied));
-        let reports = pairs.map(|(&partition, (there, copied))| {
-            both.partition(partition, there, copied, may_lack(partition))
+        let copied = both
+            .ends(Side::Copy, &partitions, IsolationLevel::ReadUncommitted)
+            .await?;
+        let there = both
+            .ends(Side::Source, &partitions, IsolationLevel::ReadUncommitted)
+            .await?;
+        let stable = both
+            .ends(Side::Source, &partitions, IsolationLevel::ReadCommitted)
+            .await?;
+        let logs = partitions
+            .iter()
+            .zip(there.into_iter().zip(copied).zip(stable));
+        let reports = logs.map(|(&partition, ((there, copied), stable))| {
+            both.partition(
+                partition,
+                there,
+                copied,
+                may_lack,
+                Restored {
+                    end: copy.restored_end(partition),
+                    stable_end: stable.end,
+                },
+            )
         });
         let reports = futures::stream::iter(reports.collect::<Vec<_>>());
         Ok(reports.buffered(MAX_CONCURRENT_PARTITIONS).collect().await)
     })
+}
+
+/// The restored part of a copy. To compare it, the source must say which transactions it has aborted.
+#[derive(Clone, Copy)]
+struct Restored {
+    end: i64,
+    /// The offset up to which the source can say that.
+    stable_end: i64,
 }
 
 /// A topic on both sides.
@@ -187,8 +212,12 @@ impl TopicPair<'_> {
     }
 
     /// Returns each partition's offset range.
-    async fn ends(&self, side: Side, partitions: &[i32]) -> Result<Vec<Range<i64>>, VerifyError> {
-        let isolation = IsolationLevel::ReadUncommitted;
+    async fn ends(
+        &self,
+        side: Side,
+        partitions: &[i32],
+        isolation: IsolationLevel,
+    ) -> Result<Vec<Range<i64>>, VerifyError> {
         let logs = self
             .client(side)
             .log_ranges(self.name(side), partitions, isolation);
@@ -202,12 +231,17 @@ impl TopicPair<'_> {
         there: Range<i64>,
         copied: Range<i64>,
         may_lack: MayLack,
+        restored: Restored,
     ) -> PartitionReport {
         let start = there.start.max(copied.start);
-        let range = start..there.end.min(copied.end).max(start);
-        let reader = |side| {
+        let (source_end, source_isolation) = match start < restored.end {
+            true => (restored.stable_end, IsolationLevel::ReadCommitted),
+            false => (there.end, IsolationLevel::ReadUncommitted),
+        };
+        let range = start..source_end.min(copied.end).max(start);
+        let reader = |side, isolation| {
             let options = FetchOptions {
-                isolation: IsolationLevel::ReadUncommitted,
+                isolation,
                 ..FetchOptions::default()
             };
             let fetch = self.client(side).fetch_range(
@@ -216,9 +250,14 @@ impl TopicPair<'_> {
                 range.clone(),
                 options,
             );
-            LogCursor::new(side, range.clone(), fetch)
+            LogCursor::new(side, range.clone(), fetch, restored.end)
         };
-        let mut compared = compare(reader(Side::Source), reader(Side::Copy), may_lack).await;
+        let mut compared = compare(
+            reader(Side::Source, source_isolation),
+            reader(Side::Copy, IsolationLevel::ReadUncommitted),
+            may_lack,
+        )
+        .await;
         if copied.end > there.end {
             compared.add(there.end.max(copied.start)..copied.end, What::Extra);
         }

@@ -302,21 +302,21 @@ fn changes(
     let (mut changes, mut left_out) = (Vec::new(), Vec::new());
     for setting in there {
         let always = always.iter().find(|(name, _)| *name == setting.name);
-        let source = wanted.into_iter().flatten();
-        let source =
-            source
-                .clone()
-                .find(|(name, value)| match name.strip_prefix(INHERITED_PREFIX) {
-                    // An override hides the default, so it stays.
-                    Some(name) => {
-                        let default = setting.value.as_deref().unwrap_or_default();
-                        name == setting.name
-                            && (setting.set || overrides_default(name, value, default))
-                    }
-                    None => *name == setting.name,
-                });
-        let value = match (always, source) {
+        let sent = |name: &str| wanted.into_iter().flatten().find(|(sent, _)| sent == name);
+        let inherited = sent(&format!("{INHERITED_PREFIX}{}", setting.name));
+        let value = match (always, sent(&setting.name).or(inherited)) {
             (Some((_, value)), _) => Some((*value).to_owned()),
+            // An override hides the default, so it counts in its place.
+            (None, Some((_, value)))
+                if inherited.is_some()
+                    && !overrides_default(
+                        &setting.name,
+                        value,
+                        setting.value.as_deref().unwrap_or_default(),
+                    ) =>
+            {
+                continue;
+            }
             (None, Some((_, value))) => Some(value.clone()),
             // A setting that the source has dropped must not keep deleting records here.
             (None, None) if setting.set && wanted.is_some() && !is_clusters_own(&setting.name) => {

@@ -307,5 +307,5 @@ fn the_copy_of_a_topic_that_was_deleted_while_no_mirror_ran_is_named() {
     let _mirror = start_mirror();
     site.shows(MIRROR_CHECK, "`logferry mirror promote dc1.views`");
     site.ok("mirror promote dc1.views");
-    site.shows(MIRROR_CHECK, "OK");
+    site.shows(MIRROR_CHECK, "or remove it if the topic is gone for good");
 }

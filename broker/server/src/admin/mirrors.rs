@@ -156,6 +156,11 @@ fn line(status: &MirrorStatus) -> String {
     if let Some((error, since)) = &status.last_error
         && !is_over(since)
     {
+        // The advice of an error that is over could now do harm, such as deleting a sound copy.
+        let error = match error.split_once("; ") {
+            Some((cause, _)) if status.state == "following" => cause,
+            _ => error,
+        };
         text.push_str(&format!("; last error {} s ago: {error}", since.as_secs()));
     }
     text.push('\n');

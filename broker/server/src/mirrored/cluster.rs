@@ -13,7 +13,7 @@ use super::{
     BegunCopy, MirrorError, MirroredTopic, Mirrors, NO_MIRROR, check_copy, check_holds,
     check_paused, check_source, overrides,
     promotion::set_source,
-    settings::{MIRROR_CONTROLS, warn_of_replaced_retention},
+    settings::{InheritedRetention, MIRROR_CONTROLS, warn_of_replaced_retention},
     with_own,
 };
 use crate::{
@@ -160,7 +160,13 @@ impl BeginRequest<'_> {
     }
 
     async fn configure(&self, here: &Topic, settings: Overrides) -> Result<(), ChangeError> {
-        let merged = move |now: &Overrides| with_own(settings.clone(), now, &OWN_SETTINGS);
+        let sent = self.wanted.settings.as_deref().unwrap_or_default();
+        let retention = InheritedRetention::new(sent, &self.mirrors.config);
+        let merged = move |now: &Overrides| {
+            let mut merged = with_own(settings.clone(), now, &OWN_SETTINGS);
+            retention.keep_restored(&mut merged, now);
+            merged
+        };
         let wanted = merged(&here.overrides);
         if wanted == here.overrides {
             return Ok(());

@@ -15,7 +15,7 @@ use crate::{
 pub enum MirrorError {
     /// A topic with this name exists, and is a regular topic or a copy of a different one.
     #[error(
-        "topic {topic} already exists at the target and is {is}; to keep its records and copy the source's, load it \
+        "topic {topic} already exists at the target and is {is}; to keep its records in a dataset and copy the source's, load it \
          to its end and run `logferry topics delete {topic} --brokers TARGET`; or exclude the topic, copy it in a further \
          [[mirror]] with another `rename`, add that name to the jobs, and promote the old copy"
     )]

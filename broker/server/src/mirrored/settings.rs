@@ -88,6 +88,36 @@ pub(super) fn with_own(mut wanted: Overrides, now: &Overrides, more: &[&str]) ->
     wanted
 }
 
+/// The retention settings that a mirror has not sent as the topic's own, each with this broker's default.
+pub(super) struct InheritedRetention(Vec<(&'static str, String)>);
+
+impl InheritedRetention {
+    pub(super) fn new(sent: &[(String, String)], config: &BrokerConfig) -> Self {
+        let inherited = ["retention.ms", "retention.bytes"]
+            .into_iter()
+            .filter(|name| sent.iter().all(|(own, _)| own != name))
+            .filter_map(|name| Some((name, key(name)?.default(config))));
+        Self(inherited.collect())
+    }
+
+    /// Keeps a restored copy's retention where it is the longer one. The lost cluster may have kept the records by a default that
+    /// this one lacks.
+    pub(super) fn keep_restored(&self, wanted: &mut Overrides, now: &Overrides) {
+        if now.get(RESTORED_ENDS).is_none() {
+            return;
+        }
+        for (name, default) in &self.0 {
+            let next = wanted.get(name).unwrap_or(default);
+            let is_longer = now
+                .get(name)
+                .is_some_and(|present| overrides_default(name, present, next));
+            if is_longer {
+                wanted.copy_from(now, name);
+            }
+        }
+    }
+}
+
 pub(super) fn set_gaps(settings: &mut Overrides, gaps: &CopyGaps) {
     if !gaps.as_slice().is_empty() {
         set_valid(settings, MIRROR_GAPS, &gaps.to_string());

@@ -27,8 +27,8 @@ pub(super) fn of_unreachable(failure: &Failure) -> HealthProblem {
 
 /// Returns the problems, the critical ones first.
 pub(super) fn problems(lines: &str, metrics: &str, max_lag: Option<Period>) -> Vec<HealthProblem> {
-    let mut found = Vec::from_iter(lines.lines().filter_map(of_source));
-    found.extend(of_partitions(lines));
+    let mut found = of_partitions(lines);
+    found.extend(lines.lines().filter_map(of_source));
 
     // A copy that has halted also lags, but one cause gives one problem.
     if !found.iter().any(HealthProblem::is_critical) {
@@ -42,7 +42,7 @@ pub(super) fn problems(lines: &str, metrics: &str, max_lag: Option<Period>) -> V
 /// Judges a line about a mirror as a whole.
 fn of_source(line: &str) -> Option<HealthProblem> {
     if let Some((mirror, cause)) = line.split_once(": source unavailable: ") {
-        let summary = format!("{mirror} lacks its source or its election");
+        let summary = format!("{mirror} cannot reach its source, or cannot elect a standby");
         let remedy = "check that cluster and the file with `logferry mirror check FILE`";
         let problem = HealthProblem::critical("source-unavailable", summary, remedy);
         return Some(problem.because(cause.to_owned()));
@@ -50,7 +50,7 @@ fn of_source(line: &str) -> Option<HealthProblem> {
 
     // A pattern may be meant for future topics, but a name promises one.
     let selected = line.strip_suffix(" matches no topic at the source")?;
-    let remedy = "correct `topics`, or let the mirror's user describe the topic";
+    let remedy = "correct it in `topics`, let the mirror's user describe it, or remove it if the topic is gone for good";
     Some(match is_pattern(selected) {
         true => HealthProblem::warning("topic-not-mirrored", line, remedy),
         false => HealthProblem::critical("topic-not-mirrored", line, remedy),
@@ -115,13 +115,13 @@ fn of_state(mut lines: Vec<PartitionLine<'_>>) -> Option<HealthProblem> {
         "paused" => (
             "copy-paused",
             None,
-            format!("run `logferry mirror resume {topic}`"),
+            format!("run `logferry mirror resume {topic} --brokers TARGET`"),
         ),
         "promoted" => (
             "topic-not-mirrored",
             Some("the file still selects the source's topic"),
             format!(
-                "to copy it again, run `logferry mirror demote {topic} --source BROKERS`; if it has moved for good, add it to `exclude`"
+                "to copy it again, run `logferry mirror demote {topic} --source BROKERS --brokers TARGET`, and wait a minute; if it has moved for good, add its name at the source to `exclude`"
             ),
         ),
         _ => return None,

@@ -23,7 +23,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_client::Client;
-use broker_client::description::TopicDescription;
 use broker_client::protocol::ids::TopicName;
 use futures::future::BoxFuture;
 use loader_dataset::DatasetLocation;
@@ -284,6 +283,7 @@ impl Load {
         let dataset = self
             .open_or_create_dataset(session, &place, &client)
             .await?;
+        let is_purged = self.backs_up_only_purged_topics(&client).await?;
         let staging = Staging::create(&place, &self.job.name, lease_timeout(&self.job)).await?;
         let driver = Driver {
             place,
@@ -291,16 +291,15 @@ impl Load {
             dataset,
             session: session.clone(),
             missed: Vec::new(),
+            is_purged,
         };
         Ok((driver, staging))
     }
 
-    /// Returns true if tasks pass over the offsets that retention or Kafka Streams deletes while the load runs.
-    fn accepts_expiry(&self, newest: Option<&Manifest>) -> bool {
-        let may_be_purged =
-            self.job.backup.is_some() && self.topics.iter().all(TopicDescription::has_purged_name);
+    /// Returns true if tasks pass over the offsets that retention or an application deletes while the load runs.
+    fn accepts_expiry(&self, driver: &Driver, newest: Option<&Manifest>) -> bool {
         self.accept_gap
-            || may_be_purged
+            || driver.is_purged
             || (newest.is_none() && self.job.source.start == StartAt::Earliest)
     }
 
@@ -348,6 +347,7 @@ impl Load {
             dataset,
             session: session.clone(),
             missed: Vec::new(),
+            is_purged: false,
         };
         Box::pin(self.plan(&driver, None, newest)).await
     }
@@ -370,7 +370,7 @@ impl Load {
 
             match Box::pin(self.store_new_plan(&driver, &staging)).await {
                 Ok(PlannedRun { plan, newest }) if plan.is_worth_publishing() => {
-                    if self.accepts_expiry(newest.as_ref()) {
+                    if self.accepts_expiry(&driver, newest.as_ref()) {
                         staging.accept_expiry().await?;
                     }
                     let uri = driver.place.store.uri(&staging.paths().plan());
@@ -427,6 +427,8 @@ struct Driver {
     session: Session,
     /// The records in which an earlier start of this load has found new fields.
     missed: Vec<MissedRange>,
+    /// True for the backup of topics that an application purges.
+    is_purged: bool,
 }
 
 /// Opens the store of a dataset.

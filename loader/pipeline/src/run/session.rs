@@ -175,7 +175,7 @@ impl Session {
             .await;
     }
 
-    /// Returns the offsets of the groups that the job backs up. They may be a minute old.
+    /// Returns the offsets of the groups that the job backs up. They may be a minute old, unless they were read first.
     pub(crate) async fn groups(&self, client: &Client) -> Arc<ClusterGroups> {
         let patterns = self
             .job
@@ -195,8 +195,10 @@ impl Session {
         if self.job.backup.is_some()
             && let Ok(client) = self.client().await
         {
-            self.groups(&client).await;
-            self.shared.groups.freeze();
+            // A failure must not last for all datasets.
+            if self.groups(&client).await.omission.is_none() {
+                self.shared.groups.freeze();
+            }
         }
     }
 

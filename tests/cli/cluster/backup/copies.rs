@@ -105,3 +105,23 @@ fn a_mirror_that_was_faster_than_the_restore_is_named() {
     old.ok(&old.restore_line(&new));
     assert!(new.ok("cat views").starts_with(r#"{"n":0}"#));
 }
+
+#[test]
+fn the_mirror_keeps_the_retention_that_the_lost_cluster_had_by_default() {
+    let (source, _broker) = Site::with_views(1);
+    let old = Site::new(1);
+    let _broker = start(&old.file(1, "retention_age = '30d'"));
+    source.send("views", 0..10);
+    let mirror = old.named_mirror("mirror", &source, "follow_log_start = false");
+    old.holds("views", 10);
+    old.ok("init * --backup");
+    old.ok("load backup.toml --create");
+    drop(mirror);
+
+    let (new, _broker) = offline(false);
+    old.ok(&old.restore_line(&new));
+    source.send("views", 10..20);
+    let _mirror = new.named_mirror("mirror", &source, "follow_log_start = false");
+    new.holds("views", 20);
+    assert!(new.ok("mirror list").contains("30d"));
+}

@@ -35,19 +35,10 @@ impl OpenDataset {
     #[doc(hidden)]
     pub fn note_missed_deletes(&self, load_ms: i64) -> BoxFuture<'_, Result<(), Error>> {
         let note = async move {
-            let Some(mut states) = TopicStates::read(&self.place).await? else {
-                return Ok(());
-            };
-            let before = states.clone();
-            for state in states
-                .topics
-                .iter_mut()
-                .filter(|state| state.is_compacted())
-            {
-                self.check_topic(state, load_ms).await?;
-            }
-            if states != before {
-                states.write(&self.place).await?;
+            let states = TopicStates::read(&self.place).await?.unwrap_or_default();
+            for mut state in states.topics.into_iter().filter(TopicState::is_compacted) {
+                self.check_topic(&mut state, load_ms).await?;
+                self.store_check(state).await?;
             }
             Ok::<_, Error>(())
         };
@@ -59,6 +50,19 @@ impl OpenDataset {
                 )
             })
         })
+    }
+
+    /// Reads the states again, because a later load may have replaced them during a long comparison.
+    async fn store_check(&self, checked: TopicState) -> Result<(), Error> {
+        let mut states = TopicStates::read(&self.place).await?.unwrap_or_default();
+        let Some(state) = states.topics.iter_mut().find(|state| {
+            (&state.name, state.topic_id) == (&checked.name, checked.topic_id)
+                && state.deletes.caught_up_ms <= checked.deletes.caught_up_ms
+        }) else {
+            return Ok(());
+        };
+        state.deletes = checked.deletes;
+        Ok(states.write(&self.place).await?)
     }
 
     async fn check_topic(&self, state: &mut TopicState, load_ms: i64) -> Result<(), Error> {

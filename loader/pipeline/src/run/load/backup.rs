@@ -1,5 +1,6 @@
 //! Records the state of a dataset's topics, after a load of a job with `[backup]`.
 
+use broker_client::description::TopicDescription;
 use broker_client::protocol::record::Compression;
 use broker_client::selection::fits;
 use broker_client::{Client, TopicMetadata, TopicSetting};
@@ -117,6 +118,17 @@ impl Load {
             states.topics.push(state);
         }
         Ok(states)
+    }
+
+    pub(super) async fn backs_up_only_purged_topics(&self, client: &Client) -> Result<bool, Error> {
+        if self.job.backup.is_none() {
+            return Ok(false);
+        }
+        // The plan reports a topic whose settings cannot be read.
+        let described = client.settings_of_topics(&self.topics).await?;
+        Ok(self.topics.iter().all(|topic| {
+            matches!(described.get(topic), Some(Ok(settings)) if TopicDescription::new(topic, settings).is_purged())
+        }))
     }
 
     fn backs_up_group(&self, name: &str) -> bool {

@@ -60,12 +60,9 @@ impl Load {
             return Err(replaced.advise(problem, "load once with --continue-at offsets.txt"));
         }
         if added.reloads_records {
-            let problem = format!(
-                "{problem}, unless they are alike by chance, which --accept-cluster declares"
-            );
-            let load =
-                "set `source.start = \"offsets:offsets.txt\"`, and load once with --accept-cluster";
-            return Err(added.advise(problem, load));
+            let load = "set `source.start = \"offsets:offsets.txt\"`, and load once with --accept-cluster; then remove that key. \
+                If the records only look alike, that flag alone loads them all";
+            return Err(added.advise(problem.to_owned(), load));
         }
         Ok(())
     }

@@ -259,7 +259,8 @@ impl Load {
         // Taking the dead run over was the acknowledged write between the two reads of the newest run.
         let base = newest.as_ref();
         let fresh_plan = Box::pin(self.plan(driver, Some(staging.paths()), base)).await?;
-        if let Some(merged) = resumption::merge(&plan, &done, fresh_plan, self.accepts_expiry(base))
+        if let Some(merged) =
+            resumption::merge(&plan, &done, fresh_plan, self.accepts_expiry(driver, base))
         {
             staging.replace_plan(&merged).await?;
             return Ok(PlannedRun {

@@ -188,7 +188,7 @@ impl Load {
             registry: self.job.source.registry.clone(),
             memory: session.memory(waiting.len()),
             idle_threads: Some(session.slots()),
-            accepts_expiry: self.accepts_expiry(newest.as_ref()),
+            accepts_expiry: self.accepts_expiry(driver, newest.as_ref()),
             progress: Arc::clone(&self.progress),
         };
         // A container knows only what is in the staging directory.
