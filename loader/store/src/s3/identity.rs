@@ -26,8 +26,42 @@ const INSTEAD: &str =
     "give keys in `[s3]`, in AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or by `s3.profile`";
 const MAX_CHAINED_ROLES: usize = 8;
 
+/// The keys by which a profile has an identity.
+const PROFILE_IDENTITIES: [&str; 6] = [
+    "aws_access_key_id",
+    "aws_secret_access_key",
+    "role_arn",
+    "credential_process",
+    "sso_session",
+    "sso_start_url",
+];
+
+/// The variables that one kind of role requires, each with its option.
+type RoleVariables = &'static [(Key, &'static str)];
+
+const WEB_IDENTITY: RoleVariables = &[
+    (Key::WebIdentityTokenFile, "AWS_WEB_IDENTITY_TOKEN_FILE"),
+    (Key::RoleArn, "AWS_ROLE_ARN"),
+];
+const CONTAINER_ROLES: [RoleVariables; 2] = [
+    &[(
+        Key::ContainerCredentialsRelativeUri,
+        "AWS_CONTAINER_CREDENTIALS_RELATIVE_URI",
+    )],
+    &[
+        (
+            Key::ContainerCredentialsFullUri,
+            "AWS_CONTAINER_CREDENTIALS_FULL_URI",
+        ),
+        (
+            Key::ContainerAuthorizationTokenFile,
+            "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE",
+        ),
+    ],
+];
+
 impl SettingSources<'_> {
-    /// Blocks to read files. A profile that gives the identity also fills the gaps in the address.
+    /// Blocks to read files. The profile in effect also fills the gaps in the address.
     pub(super) fn identity(&mut self) -> Result<Identity, String> {
         let source = self.source_identity()?;
         Ok(match self.job.role_arn.clone() {
@@ -82,22 +116,65 @@ impl SettingSources<'_> {
         )? {
             return Ok(Identity::Plain(own));
         }
-        if let Some(name) = &self.job.profile {
-            return self.adopt_profile(name);
+        match &self.job.profile {
+            Some(name) => {
+                let profiles = Profiles::read(self)?;
+                self.adopt_address(&profiles, name);
+                self.of_profile(&profiles, name, 0)
+            }
+            None => self.ambient_identity(),
+        }
+    }
+
+    /// Follows the order of AWS's command line: variables, a profile's role, a web identity, a profile's keys, and a container's
+    /// role. Hadoop's settings come last, but before the profile `default`.
+    fn ambient_identity(&mut self) -> Result<Identity, String> {
+        let chosen = self.variable("AWS_PROFILE");
+        let name = chosen.as_deref().unwrap_or("default");
+        let profiles = Profiles::read(self);
+        let of_hadoop = self.hadoop_identity();
+
+        // The profile gives the address, wherever the keys come from. Hadoop's keys belong to Hadoop's address.
+        if let Ok(profiles) = &profiles
+            && (chosen.is_some() || self.hadoop(&["access.key"]).is_none())
+        {
+            self.adopt_address(profiles, name);
         }
         if let Some(found) = self.keys_of_variables()? {
             return Ok(Identity::Plain(found));
         }
-        if let Some(name) = self.variable("AWS_PROFILE") {
-            return self.adopt_profile(&name);
+
+        // A profile that was chosen but cannot be found must not give way to another identity.
+        if chosen.is_some() {
+            let profiles = profiles.as_ref()?;
+            if !profiles.has(name) {
+                return self.of_profile(profiles, name, 0);
+            }
         }
-        if let Some(role) = self.platform_role() {
+        let usable = profiles
+            .as_ref()
+            .ok()
+            .filter(|_| chosen.is_some() || matches!(of_hadoop, Ok(None)));
+        let has = |key| usable.is_some_and(|profiles| profiles.get(name, key).is_some());
+        let assumes_role = has("role_arn") && !has("web_identity_token_file");
+        if let Some(role) = self
+            .platform_role(&[WEB_IDENTITY])
+            .filter(|_| !assumes_role)
+        {
             return Ok(Identity::Plain(role));
         }
-        match self.hadoop_identity()? {
-            Some(found) => Ok(found),
-            None if Profiles::read(self)?.has("default") => self.adopt_profile("default"),
-            None => Err(format!(
+        if let Some(profiles) = usable.filter(|_| PROFILE_IDENTITIES.into_iter().any(has)) {
+            return self.of_profile(profiles, name, 0);
+        }
+        if let Some(role) = self.platform_role(&CONTAINER_ROLES) {
+            return Ok(Identity::Plain(role));
+        }
+
+        match (of_hadoop?, profiles) {
+            (Some(found), _) => Ok(found),
+            (None, Err(unreadable)) => Err(unreadable),
+            (None, Ok(profiles)) if profiles.has(name) => self.of_profile(&profiles, name, 0),
+            (None, Ok(_)) => Err(format!(
                 "there are no keys; {INSTEAD}, or set `s3.instance_metadata = true` for the machine's role"
             )),
         }
@@ -115,8 +192,8 @@ impl SettingSources<'_> {
         )
     }
 
-    fn adopt_profile(&mut self, name: &str) -> Result<Identity, String> {
-        let profiles = Profiles::read(self)?;
+    /// Fills the gaps in the address from a profile.
+    fn adopt_address(&mut self, profiles: &Profiles, name: &str) {
         let stated = self.merged();
         for (variable, value) in [
             (
@@ -135,7 +212,6 @@ impl SettingSources<'_> {
                 self.variables.insert(variable.to_owned(), value);
             }
         }
-        self.of_profile(&profiles, name, 0)
     }
 
     /// `depth` counts the roles that are assumed with this profile.
@@ -195,7 +271,7 @@ impl SettingSources<'_> {
         let source = match (get("source_profile"), get("credential_source").as_deref()) {
             (Some(source), _) => Some(self.of_profile(profiles, &source, depth + 1)?),
             (_, Some("Environment")) => self.keys_of_variables()?.map(Identity::Plain),
-            (_, Some("EcsContainer")) => self.platform_role().map(Identity::Plain),
+            (_, Some("EcsContainer")) => self.platform_role(&CONTAINER_ROLES).map(Identity::Plain),
             (_, Some("Ec2InstanceMetadata")) => Some(Identity::Plain(self.machine_role()?)),
             _ => None,
         };
@@ -207,29 +283,9 @@ impl SettingSources<'_> {
         ))
     }
 
-    /// Returns the options of a role that the platform gives to this process.
-    fn platform_role(&self) -> Option<Options> {
+    /// Returns the options of the first of these roles that the platform gives to this process.
+    fn platform_role(&self, kinds: &[RoleVariables]) -> Option<Options> {
         let option = |&(key, name): &(Key, &str)| Some((key, self.variable(name)?));
-        let kinds: [&[_]; 3] = [
-            &[
-                (Key::WebIdentityTokenFile, "AWS_WEB_IDENTITY_TOKEN_FILE"),
-                (Key::RoleArn, "AWS_ROLE_ARN"),
-            ],
-            &[(
-                Key::ContainerCredentialsRelativeUri,
-                "AWS_CONTAINER_CREDENTIALS_RELATIVE_URI",
-            )],
-            &[
-                (
-                    Key::ContainerCredentialsFullUri,
-                    "AWS_CONTAINER_CREDENTIALS_FULL_URI",
-                ),
-                (
-                    Key::ContainerAuthorizationTokenFile,
-                    "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE",
-                ),
-            ],
-        ];
         let mut role = kinds
             .iter()
             .find_map(|required| required.iter().map(option).collect::<Option<Options>>())?;
@@ -381,12 +437,10 @@ mod tests {
             variables,
             site,
         };
-        let (builder, transport) = (
-            sources.builder()?,
-            Transport::new(std::time::Duration::ZERO, None)?,
-        );
-        Ok(sources
-            .identity()?
+        let identity = sources.identity();
+        let builder = sources.builder()?;
+        let transport = Transport::new(std::time::Duration::ZERO, None)?;
+        Ok(identity?
             .applied_to(builder, &transport)?
             .get_config_value(&key)
             .unwrap_or_default())
@@ -448,6 +502,50 @@ mod tests {
             "AWS_EC2_METADATA_DISABLED=true",
         )
         .unwrap_err();
+    }
+
+    #[test]
+    fn keys_and_the_region_are_found_in_the_order_of_the_aws_command_line() {
+        const KEYS: &str = "AWS_ACCESS_KEY_ID=variable AWS_SECRET_ACCESS_KEY=b";
+        const WEB: &str = "AWS_WEB_IDENTITY_TOKEN_FILE=token AWS_ROLE_ARN=web";
+        const CONTAINER: &str = "AWS_CONTAINER_CREDENTIALS_RELATIVE_URI=/role";
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let profiles = "[default]\nregion = eu-west-1\naws_access_key_id = default\naws_secret_access_key = b\n\
+                        [profile bare]\nregion = eu-north-1\n";
+        std::fs::write(&file, profiles).unwrap();
+        let found = |key, pairs: &[&str]| {
+            let pairs = format!(
+                "AWS_CONFIG_FILE={} {}",
+                file.path().display(),
+                pairs.join(" ")
+            );
+            option(key, &S3Settings::default(), &pairs)
+        };
+
+        for (pairs, key, value) in [
+            (&[KEYS][..], Key::Region, "eu-west-1"),
+            (&[KEYS], Key::AccessKeyId, "variable"),
+            (&[KEYS, "AWS_PROFILE=bare"], Key::Region, "eu-north-1"),
+            (&[KEYS, "AWS_REGION=sa-east-1"], Key::Region, "sa-east-1"),
+            (&[WEB], Key::Region, "eu-west-1"),
+            (&[WEB, "AWS_PROFILE=bare"], Key::RoleArn, "web"),
+            (&[WEB, "AWS_PROFILE=default"], Key::RoleArn, "web"),
+            (&[CONTAINER], Key::AccessKeyId, "default"),
+            (
+                &[CONTAINER, "AWS_PROFILE=bare"],
+                Key::ContainerCredentialsRelativeUri,
+                "/role",
+            ),
+            (
+                &["fs.s3a.access.key=hadoop fs.s3a.secret.key=b"],
+                Key::AccessKeyId,
+                "hadoop",
+            ),
+        ] {
+            assert_eq!(found(key, pairs).unwrap(), value, "{pairs:?}");
+        }
+        let mistyped = found(Key::RoleArn, &[WEB, "AWS_PROFILE=bear"]);
+        assert!(mistyped.unwrap_err().contains("is in neither"));
     }
 
     #[test]
