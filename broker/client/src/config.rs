@@ -103,6 +103,13 @@ impl ClientConfig {
                 "is empty; specify at least one host:port",
             ));
         }
+        // A password may contain the separator, so no entry is repeated if any has a login.
+        if self.bootstrap.iter().any(|address| address.contains('@')) {
+            return Err(invalid(
+                "bootstrap",
+                "has a login before an `@`; give only host:port, and put the user and the password into `sasl`",
+            ));
+        }
         for address in &self.bootstrap {
             if self.tls.is_none() && address.to_uppercase().contains("SSL://") {
                 return Err(invalid(

@@ -51,6 +51,18 @@ const KNOWN_CLASSES: [&str; 5] = [
     ".FileJwtRetriever",
 ];
 
+/// The starts of options of JAAS that a message may name.
+const JAAS_OPTIONS: [&str; 8] = [
+    "oauth.",
+    "ssl.",
+    "unsecured",
+    "tokenauth",
+    "ticketCache",
+    "username",
+    "password",
+    "client",
+];
+
 const FOR_MSK: &str = "for IAM, use OAUTHBEARER with AWS's signer as `sasl.token_command`";
 
 /// The settings that a file gives.
@@ -97,8 +109,25 @@ impl ClientTables {
             .filter(|(key, value)| is_ignored(key, value));
         Ok(Self {
             values,
-            ignored: ignored.map(|(key, _)| key.clone()).collect(),
+            ignored: ignored.map(|(key, _)| without_secret(key)).collect(),
         })
+    }
+}
+
+/// Returns a key for a message. A password without quotes, or without its `=`, may have become part of the key.
+fn without_secret(key: &str) -> String {
+    if let Some(option) = key.strip_prefix("jaas.")
+        && !JAAS_OPTIONS.iter().any(|start| option.starts_with(start))
+    {
+        return "an unknown option of sasl.jaas.config (put a password in quotes)".to_owned();
+    }
+    let secret_start = ["password", "secret"]
+        .iter()
+        .filter_map(|word| Some(key.find(word)? + word.len()))
+        .min();
+    match secret_start.and_then(|at| key.split_at_checked(at)) {
+        Some((name, rest)) if !rest.is_empty() => format!("{name}…"),
+        _ => key.to_owned(),
     }
 }
 
@@ -159,7 +188,10 @@ fn refuse_unsupported(file: &Properties) -> Result<()> {
             "jaas.ticketCache" => "name the cache in KRB5CCNAME instead",
             _ => continue,
         };
-        return Err(format!("{key} cannot be honoured: {remedy}"));
+        return Err(format!(
+            "{} cannot be honoured: {remedy}",
+            without_secret(key)
+        ));
     }
     Ok(())
 }

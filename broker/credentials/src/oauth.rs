@@ -25,6 +25,19 @@ const SCOPE: &[&str] = &["sasl.oauthbearer.scope", "jaas.scope", "jaas.oauth.sco
 const AUDIENCE: &[&str] = &["jaas.oauth.audience"];
 pub(crate) const KEYS: [&[&str]; 5] = [TOKEN_URL, ID, SECRET, SCOPE, AUDIENCE];
 
+/// The keys that ask for a token of somebody other than the client itself.
+const OTHER_GRANTS: [&str; 5] = [
+    "jaas.oauth.refresh.token",
+    "jaas.oauth.access.token",
+    "jaas.oauth.password.grant.",
+    "jaas.oauth.client.assertion",
+    "sasl.oauthbearer.assertion.",
+];
+const GRANT_TYPE: &[&str] = &[
+    "sasl.oauthbearer.grant.type",
+    "jaas.oauth.client.credentials.grant.type",
+];
+
 /// The request for a token, and what the broker gets with it.
 #[expect(missing_debug_implementations, reason = "it holds a secret")]
 #[non_exhaustive]
@@ -53,6 +66,8 @@ impl OAuthClient {
     }
 
     pub(crate) fn of(file: &Properties) -> Result<Self> {
+        refuse_other_grants(file)?;
+
         let required = |keys: &[&str]| {
             let key = keys.first().unwrap_or(&"");
             file.first(keys).map(str::to_owned).ok_or_else(|| {
@@ -86,4 +101,24 @@ impl OAuthClient {
             extensions: named.chain(listed).collect(),
         })
     }
+}
+
+/// Fails if Kafka's client would use another grant, because the client's own credentials would log in as somebody else.
+fn refuse_other_grants(file: &Properties) -> Result<()> {
+    let is_set = |start: &&str| {
+        file.below(start)
+            .any(|(rest, value)| !value.is_empty() && rest != ".is.jwt")
+    };
+    let is_other_type = |key: &&str| {
+        file.get(key)
+            .is_some_and(|name| name != "client_credentials")
+    };
+    let of_type = GRANT_TYPE.iter().copied().find(is_other_type);
+    let Some(key) = OTHER_GRANTS.into_iter().find(is_set).or(of_type) else {
+        return Ok(());
+    };
+    let key = key.trim_start_matches("jaas.").trim_end_matches('.');
+    Err(format!(
+        "{key} cannot be honoured: logferry asks for tokens only with client credentials; for other tokens, use `sasl.token_command`"
+    ))
 }

@@ -250,3 +250,85 @@ fn a_job_takes_the_registrys_login_from_the_file() {
     assert_eq!(job.load().expect(0).rows(), 1);
     assert!(!fs::read_to_string(&job.file).unwrap().contains("s3cret"));
 }
+
+#[test]
+fn a_grant_for_somebody_else_is_refused_before_any_request() {
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("client.properties");
+    for (option, more, key) in [
+        ("oauth.refresh.token=s3cret", "", "oauth.refresh.token"),
+        ("oauth.access.token=s3cret", "", "oauth.access.token"),
+        (
+            "oauth.password.grant.username=bob oauth.password.grant.password=s3cret",
+            "",
+            "oauth.password.grant",
+        ),
+        (
+            "",
+            "sasl.oauthbearer.assertion.file=token",
+            "sasl.oauthbearer.assertion",
+        ),
+        (
+            "",
+            "sasl.oauthbearer.grant.type=password",
+            "sasl.oauthbearer.grant.type",
+        ),
+    ] {
+        let properties = format!(
+            "bootstrap.servers=127.0.0.1:1\nsecurity.protocol=SASL_PLAINTEXT\nsasl.mechanism=OAUTHBEARER\n{more}\n\
+             sasl.jaas.config=M required oauth.token.endpoint.uri='http://127.0.0.1:1' oauth.client.id=app oauth.client.secret=s3cret {option};"
+        );
+        fs::write(&file, properties).unwrap();
+
+        let output = logferry()
+            .args(["topics", "--client-config"])
+            .arg(&file)
+            .output()
+            .unwrap();
+        assert!(!format!("{output:?}").contains("s3cret"), "{output:?}");
+        crate::harness::Loaded::from(output)
+            .expect(2)
+            .says(&[&format!("{key} cannot be honoured"), "sasl.token_command"]);
+    }
+}
+
+#[test]
+fn a_password_in_the_wrong_place_is_not_repeated() {
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("client.properties");
+    let broker = OurBroker::start();
+    for (line, code, message) in [
+        (
+            "bootstrap.servers=SSL://alice:s3cret@127.0.0.1:1",
+            2,
+            "has a login",
+        ),
+        (
+            "bootstrap.servers=alice:s3cret,2@127.0.0.1:1",
+            2,
+            "has a login",
+        ),
+        (
+            "sasl.jaas.config=M required password=my s3cret=2;",
+            0,
+            "an unknown option of sasl.jaas.config",
+        ),
+        ("sasl.passwords3cret=2", 0, "sasl.password…"),
+    ] {
+        fs::write(
+            &file,
+            format!("bootstrap.servers={}\n{line}", broker.address),
+        )
+        .unwrap();
+
+        let mut topics = logferry();
+        topics
+            .args(["topics", "--client-config"])
+            .arg(&file)
+            .env("LOGFERRY_LOG", "debug");
+        let said = crate::harness::Loaded::from(topics.output().unwrap())
+            .expect(code)
+            .stderr;
+        assert!(said.contains(message) && !said.contains("s3cret"), "{said}");
+    }
+}
