@@ -7,12 +7,13 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use broker_credentials::trust::{Refusal, TrustStore, certified_key};
 use broker_credentials::{HostCheck, KeyFile, KeyUse};
 use serde::{Deserialize, Serialize};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
-use tokio_rustls::rustls::client::{Resumption, WebPkiServerVerifier};
+use tokio_rustls::rustls::client::Resumption;
 use tokio_rustls::rustls::crypto::ring;
 use tokio_rustls::rustls::pki_types::pem::{self, PemObject};
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
@@ -65,8 +66,10 @@ pub enum TlsFault {
     Closed,
     /// Anything else; see the cause.
     Other,
-    /// The broker's certificate is X.509 version 1.
+    /// ZooKeeper's certificate is X.509 version 1.
     OldCertificate,
+    /// The broker's certificate is malformed, has an unsupported algorithm, or is meant for another purpose.
+    Unsuitable,
 }
 
 impl fmt::Display for TlsFault {
@@ -82,6 +85,7 @@ impl fmt::Display for TlsFault {
             Self::NotTls => "the peer does not speak TLS",
             Self::Closed => "the connection was closed during the TLS handshake",
             Self::Other => "the TLS handshake failed",
+            Self::Unsuitable => "the broker's certificate cannot be used",
             Self::OldCertificate => {
                 "the broker's certificate is X.509 version 1, which cannot be verified"
             }
@@ -97,8 +101,8 @@ impl TlsFault {
                 "renew the broker's certificate, or correct this machine's clock"
             }
             Self::Untrusted => {
-                "set tls.ca_file to the certificate of the CA that signed the broker's certificate; in a file \
-                 of properties, that is ssl.truststore.location"
+                "set tls.ca_file to the certificate of the CA that signed the broker's certificate, or to that \
+                 certificate itself; in a file of properties, that is ssl.truststore.location"
             }
             Self::WrongName => {
                 "use a host name from the broker's certificate, including in its advertised address, or \
@@ -116,6 +120,7 @@ impl TlsFault {
             Self::OldCertificate => {
                 "sign it again: add -extfile <(echo subjectAltName=DNS:HOST) to `openssl x509 -req`"
             }
+            Self::Unsuitable => "issue a certificate without the fault that the cause names",
             Self::Other => "see the cause; both sides need a TLS version and a cipher in common",
         }
     }
@@ -138,11 +143,13 @@ impl TlsFault {
 
     fn of_certificate(error: &CertificateError) -> Self {
         use CertificateError as Found;
-        if matches!(error, Found::Expired | Found::ExpiredContext { .. }) {
+        if let Some(refusal) = refusal_in(error) {
+            Self::of_certificate(&refusal.kind)
+        } else if matches!(error, Found::Expired | Found::ExpiredContext { .. }) {
             Self::Expired
         } else if matches!(error, Found::NotValidYet | Found::NotValidYetContext { .. }) {
             Self::NotYetValid
-        } else if matches!(error, Found::UnknownIssuer) {
+        } else if matches!(error, Found::UnknownIssuer | Found::BadSignature) {
             Self::Untrusted
         } else if matches!(
             error,
@@ -153,7 +160,7 @@ impl TlsFault {
         {
             Self::OldCertificate
         } else {
-            Self::Other
+            Self::Unsuitable
         }
     }
 
@@ -170,6 +177,7 @@ impl TlsFault {
                 | Alert::CertificateUnknown
                 | Alert::UnknownCA
                 | Alert::AccessDenied
+                | Alert::DecryptError
         );
         if about_ours {
             Self::ClientCertificate
@@ -177,6 +185,24 @@ impl TlsFault {
             Self::Other
         }
     }
+}
+
+fn refusal_in(error: &CertificateError) -> Option<&Refusal> {
+    let CertificateError::Other(cause) = error else {
+        return None;
+    };
+    cause.0.downcast_ref()
+}
+
+/// Replaces the error of a refused certificate by its own sentence, which rustls wraps in the names of types.
+fn plainly(error: io::Error) -> io::Error {
+    if let Some(RustlsError::InvalidCertificate(cause)) =
+        error.get_ref().and_then(|inner| inner.downcast_ref())
+        && let Some(refusal) = refusal_in(cause)
+    {
+        return io::Error::new(error.kind(), refusal.to_string());
+    }
+    error
 }
 
 impl TlsConfig {
@@ -217,89 +243,54 @@ fn files(config: &TlsConfig) -> Vec<PathBuf> {
 }
 
 fn read(config: &TlsConfig) -> Result<Certificates> {
-    let mut roots = RootCertStore::empty();
+    let mut trusted = TrustStore::default();
+    if let Some((path, certificates)) = config.ca_file.as_deref().zip(authorities(config)?) {
+        for certificate in &certificates {
+            trusted
+                .add(certificate)
+                .map_err(|error| unusable("tls.ca_file", path, &error))?;
+        }
+    } else {
+        // One odd certificate among the system's must not stop every connection.
+        for certificate in rustls_native_certs::load_native_certs().certs {
+            drop(trusted.add(&certificate));
+        }
+    }
+    if trusted.is_empty() {
+        let problem = "is not set, and this system has no CA certificates; install ca-certificates, or set it";
+        return Err(invalid("tls.ca_file", problem.to_owned()));
+    }
+
     let host_check = config
         .ca_file
         .as_deref()
         .and_then(|file| KeyFile::open(file).ok())
         .map_or(HostCheck::AlternativeNames, |file| file.host_check());
-    match config.ca_file.as_deref().zip(authorities(config)?) {
-        Some((path, certificates)) => {
-            for certificate in certificates {
-                roots
-                    .add(certificate)
-                    .map_err(|error| unusable("tls.ca_file", path, &error))?;
-            }
-        }
-        None => {
-            let of_system = rustls_native_certs::load_native_certs();
-            let (taken, _ignored) = roots.add_parsable_certificates(of_system.certs);
-            if taken == 0 {
-                let problem = "is not set, and this system has no CA certificates; install \
-                               ca-certificates, or set it";
-                return Err(invalid("tls.ca_file", problem.to_owned()));
-            }
-        }
-    }
-    let provider = Arc::new(ring::default_provider());
-    let verifier = WebPkiServerVerifier::builder_with_provider(roots.into(), provider)
-        .build()
-        .map_err(|error| invalid("tls.ca_file", format!("cannot be used: {error}")))?;
-    match (&config.certificate_file, &config.key_file) {
-        (None, None) => Ok(Certificates {
-            verifier,
-            own: None,
-            host_check,
-        }),
-        (Some(certificate_file), Some(key_file)) => {
-            let chain = certificates(
-                "tls.certificate_file",
-                certificate_file,
-                &pem_text("tls.certificate_file", certificate_file, KeyUse::Chain)?
-                    .unwrap_or_default(),
-            )?;
-            let key = pem_text("tls.key_file", key_file, KeyUse::Key)?.unwrap_or_default();
-            let key = PrivateKeyDer::from_pem_slice(&key).map_err(|error| {
-                unusable("tls.key_file", key_file, &pem_fault(&error, "private key"))
-            })?;
-            own_certificate(chain, key)
-                .map(|own| Certificates {
-                    verifier,
-                    own: Some(Arc::new(own)),
-                    host_check,
-                })
-                .map_err(|error| unusable("tls.certificate_file", certificate_file, &error))
-        }
-        (Some(_), None) => Err(invalid(
-            "tls.key_file",
-            "is required when tls.certificate_file is set".to_owned(),
-        )),
-        (None, Some(_)) => Err(invalid(
-            "tls.certificate_file",
-            "is required when tls.key_file is set".to_owned(),
-        )),
-    }
+    Ok(Certificates {
+        trusted: Arc::new(trusted),
+        own: own_certificate(config)?.map(Arc::new),
+        host_check,
+    })
 }
 
-/// Leaves it to the broker to judge the certificate, because Kafka accepts X.509 version 1 and the library does not.
-fn own_certificate(
-    chain: Vec<CertificateDer<'static>>,
-    key: PrivateKeyDer<'static>,
-) -> std::result::Result<CertifiedKey, RustlsError> {
-    let own = CertifiedKey::new(
-        chain,
-        ring::default_provider()
-            .key_provider
-            .load_private_key(key)?,
-    );
-    match own.keys_match() {
-        Err(RustlsError::InvalidCertificate(fault))
-            if TlsFault::of_certificate(&fault) == TlsFault::OldCertificate =>
-        {
-            Ok(own)
-        }
-        verdict => verdict.map(|()| own),
-    }
+fn own_certificate(config: &TlsConfig) -> Result<Option<CertifiedKey>> {
+    let required = |field, other| Err(invalid(field, format!("is required when {other} is set")));
+    let (certificate_file, key_file) = match (&config.certificate_file, &config.key_file) {
+        (None, None) => return Ok(None),
+        (Some(certificate_file), Some(key_file)) => (certificate_file, key_file),
+        (Some(_), None) => return required("tls.key_file", "tls.certificate_file"),
+        (None, Some(_)) => return required("tls.certificate_file", "tls.key_file"),
+    };
+
+    let chain =
+        pem_text("tls.certificate_file", certificate_file, KeyUse::Chain)?.unwrap_or_default();
+    let chain = certificates("tls.certificate_file", certificate_file, &chain)?;
+    let key = pem_text("tls.key_file", key_file, KeyUse::Key)?.unwrap_or_default();
+    let key = PrivateKeyDer::from_pem_slice(&key)
+        .map_err(|error| unusable("tls.key_file", key_file, &pem_fault(&error, "private key")))?;
+    certified_key(chain, key)
+        .map(Some)
+        .map_err(|error| unusable("tls.certificate_file", certificate_file, &error))
 }
 
 pub(crate) fn pem_text(field: &'static str, path: &Path, used: KeyUse) -> Result<Option<Vec<u8>>> {
@@ -385,7 +376,7 @@ pub(crate) async fn handshake(
         .map_err(|error| failed(TlsFault::WrongName, io::Error::other(error)))?;
     connector.connect(name, stream).await.map_err(|error| {
         let fault = TlsFault::of(&error).unwrap_or(TlsFault::Closed);
-        failed(fault, error)
+        failed(fault, plainly(error))
     })
 }
 

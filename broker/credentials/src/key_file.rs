@@ -133,12 +133,13 @@ impl<'a> KeyFile<'a> {
     #[must_use]
     pub fn host_check(&self) -> HostCheck {
         let key = format!("{}.endpoint.identification.algorithm", self.prefix);
-        match self.properties.as_ref().map(|file| file.values.get(&key)) {
-            None => HostCheck::AlternativeNames,
-            Some(Some(name)) if name.is_empty() || name.eq_ignore_ascii_case("none") => {
-                HostCheck::Off
-            }
-            Some(_) => HostCheck::AlsoCommonName,
+        match self
+            .properties
+            .as_ref()
+            .and_then(|file| file.values.get(&key))
+        {
+            Some(name) if name.is_empty() || name.eq_ignore_ascii_case("none") => HostCheck::Off,
+            _ => HostCheck::AlsoCommonName,
         }
     }
 

@@ -1,4 +1,4 @@
-//! Reads Kafka's files of properties, and stores of certificates and keys. This crate is internal to logferry.
+//! Reads Kafka's files of properties, and stores of certificates and keys, and verifies certificates as Java does. This crate is internal to logferry.
 //!
 //! ```text
 //! client.properties ─► client_tables ─► `tls`, `sasl` and `registry`, whose files are references
@@ -12,8 +12,8 @@
     reason = "each error is the cause for a message"
 )]
 
+mod certificate;
 mod client_tables;
-mod common_name;
 mod decryption;
 mod jaas;
 mod jks;
@@ -22,12 +22,14 @@ mod oauth;
 mod pkcs12;
 mod properties;
 mod store;
+mod subject;
+pub mod trust;
 
 pub use self::client_tables::{ClientTables, referenced_secret};
-pub use self::common_name::has_only_common_name;
 pub use self::key_file::{HostCheck, KeyFile, KeyUse};
 pub use self::oauth::OAuthClient;
 pub use self::properties::{Properties, split_reference};
+pub use self::subject::subject_spellings;
 
 /// Its error is a clause that follows the name of the file.
 pub type Result<T> = std::result::Result<T, String>;

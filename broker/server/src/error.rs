@@ -363,7 +363,7 @@ pub enum FileFault {
     /// The private key does not match the certificate.
     #[error("key_file does not match certificate_file")]
     OtherKey,
-    /// The first certificate is X.509 version 1, which clients reject.
+    /// The first certificate is X.509 version 1. The broker no longer refuses that.
     #[error("it is X.509 version 1; version 3 with subjectAltName is needed")]
     Version1,
     /// Certificate, key or authority cannot be used.

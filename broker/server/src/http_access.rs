@@ -1,7 +1,8 @@
 //! The broker's certificates, users and ACLs, for an HTTP service that runs in its process.
 
-use std::{net::SocketAddr, sync::Arc};
+use std::{collections::HashMap, net::SocketAddr, sync::Arc};
 
+use broker_common::sync::Mutex;
 use broker_protocol::sasl::{Mechanism, Secret, plain, scram::Client};
 use tokio::sync::Semaphore;
 use tokio_rustls::{TlsAcceptor, rustls::pki_types::CertificateDer};
@@ -11,7 +12,7 @@ use crate::{
     access::acl::{AclSubject, Kind, Operation},
     config::security::SecurityProtocol,
     rate_limited::warn_rate_limited,
-    security::{AuthFailure, Principal, SaslSession, printable, subject, users::Users},
+    security::{AuthFailure, Principal, SaslSession, printable, users::Users},
     shared::Shared,
 };
 
@@ -25,6 +26,8 @@ pub struct HttpAccess {
     service: &'static str,
     protocol: SecurityProtocol,
     checks: Arc<Semaphore>,
+    /// The holders of verified certificates by name, because callers keep only one of the spellings.
+    holders: Mutex<HashMap<String, Principal>>,
 }
 
 impl HttpAccess {
@@ -38,6 +41,7 @@ impl HttpAccess {
             service,
             protocol,
             checks: Arc::new(Semaphore::new(MAX_CONCURRENT_CHECKS)),
+            holders: Mutex::default(),
         }
     }
 
@@ -59,7 +63,13 @@ impl HttpAccess {
         credentials: Option<&(String, Secret)>,
     ) -> Option<String> {
         if !self.protocol.has_sasl() {
-            return certificate.map_or_else(|| Some(Principal::ANONYMOUS.to_owned()), subject);
+            let Some(certificate) = certificate else {
+                return Some(Principal::ANONYMOUS.to_owned());
+            };
+            let holder = Principal::of_certificate(certificate)?;
+            let name = holder.name().to_owned();
+            self.holders.lock().insert(name.clone(), holder);
+            return Some(name);
         }
         let (user, password) = credentials?.clone();
         let failure_delay = self.shared.security.users()?.config().failure_delay;
@@ -92,15 +102,17 @@ impl HttpAccess {
     /// Names the user and the right that it lacks.
     pub fn require_write(&self, user: &str, peer: SocketAddr, topic: &str) -> Result<(), String> {
         let (config, rules) = (&self.shared.config.acls, self.shared.access.rules());
+        let holder = self.holders.lock().get(user).cloned();
+        let principal = holder.unwrap_or_else(|| Principal::user(user));
         let subject = AclSubject {
-            user,
+            names: principal.spellings(),
             address: peer.ip(),
         };
         let allowed = rules
             .acls
             .allows(subject, Operation::Write, Kind::Topic, topic);
         if !config.enabled
-            || config.is_super_user(user)
+            || config.is_super_user(subject.names)
             || allowed.unwrap_or(config.allow_everyone_if_no_acl_found)
         {
             return Ok(());

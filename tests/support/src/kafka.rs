@@ -57,7 +57,8 @@ pub struct KafkaOptions {
     /// [`crate::TcpProxy`] there: clients that bootstrap through the proxy then stay behind it.
     pub proxied: bool,
     /// Additional loopback listeners for a single broker, as security protocol (such as `SASL_SSL`) and port.
-    /// Their other settings go in `properties`.
+    /// Their other settings go in `properties`. A number after the protocol, as in `SSL2`, tells several apart, and such a
+    /// listener is advertised as `localhost`.
     pub listeners: Vec<(&'static str, u16)>,
     /// Arguments for the tool that formats the storage, such as `--add-scram` and its value.
     pub format: Vec<String>,

@@ -1,22 +1,25 @@
-//! Gives each handshake the present content of the files. The library's own verifier checks the chain.
+//! Gives each handshake the present content of the files.
 
 use std::sync::Arc;
 
-use broker_credentials::{HostCheck, has_only_common_name};
+use broker_credentials::HostCheck;
+use broker_credentials::trust::{self, TrustStore};
+use tokio_rustls::rustls::client::ResolvesClientCert;
 use tokio_rustls::rustls::client::danger::{
     HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier,
 };
-use tokio_rustls::rustls::client::{ResolvesClientCert, WebPkiServerVerifier};
 use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use tokio_rustls::rustls::sign::CertifiedKey;
-use tokio_rustls::rustls::{DigitallySignedStruct, Error, SignatureScheme};
+use tokio_rustls::rustls::{
+    CertificateError, DigitallySignedStruct, Error, OtherError, SignatureScheme,
+};
 
-use super::{TlsConfig, TlsFault};
+use super::TlsConfig;
 use crate::watched::Watched;
 
 #[derive(Debug, Clone)]
 pub(super) struct Certificates {
-    pub(super) verifier: Arc<WebPkiServerVerifier>,
+    pub(super) trusted: Arc<TrustStore>,
     pub(super) own: Option<Arc<CertifiedKey>>,
     pub(super) host_check: HostCheck,
 }
@@ -50,28 +53,15 @@ impl ServerCertVerifier for CurrentCertificates {
         own: &CertificateDer<'_>,
         chain: &[CertificateDer<'_>],
         name: &ServerName<'_>,
-        ocsp: &[u8],
+        _ocsp: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
         let current = self.get();
-        let is_name_accepted = || {
-            current.host_check == HostCheck::Off
-                || (current.host_check == HostCheck::AlsoCommonName
-                    && matches!(name, ServerName::DnsName(host) if has_only_common_name(own, host.as_ref())))
-        };
-        match current
-            .verifier
-            .verify_server_cert(own, chain, name, ocsp, now)
-        {
-            // The library compares the name after it has verified the chain.
-            Err(Error::InvalidCertificate(fault))
-                if TlsFault::of_certificate(&fault) == TlsFault::WrongName
-                    && is_name_accepted() =>
-            {
-                Ok(ServerCertVerified::assertion())
-            }
-            verdict => verdict,
-        }
+        let verified = current
+            .trusted
+            .verify_server(own, chain, name, current.host_check, now);
+        verified.map_err(|refusal| CertificateError::Other(OtherError(Arc::new(refusal))))?;
+        Ok(ServerCertVerified::assertion())
     }
 
     fn verify_tls12_signature(
@@ -80,9 +70,7 @@ impl ServerCertVerifier for CurrentCertificates {
         signer: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.get()
-            .verifier
-            .verify_tls12_signature(message, signer, signature)
+        trust::verify_tls12_signature(message, signer, signature)
     }
 
     fn verify_tls13_signature(
@@ -91,12 +79,10 @@ impl ServerCertVerifier for CurrentCertificates {
         signer: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.get()
-            .verifier
-            .verify_tls13_signature(message, signer, signature)
+        trust::verify_tls13_signature(message, signer, signature)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.get().verifier.supported_verify_schemes()
+        trust::signature_schemes()
     }
 }

@@ -68,6 +68,7 @@ const fn describe(fault: TlsFault) -> &'static str {
         TlsFault::OldCertificate => {
             "has a certificate of X.509 version 1, which cannot be verified"
         }
+        TlsFault::Unsuitable => "has a certificate that cannot be used",
         TlsFault::Closed | TlsFault::Other => "fails the TLS handshake",
     }
 }
@@ -95,7 +96,10 @@ impl TlsError {
                 "set zookeeper_tls.certificate_file and key_file to a certificate that ZooKeeper's ssl.trustStore accepts"
             }
             TlsFault::NotTls => "use ZooKeeper's secureClientPort, or leave out zookeeper_tls",
-            TlsFault::OldCertificate | TlsFault::Closed | TlsFault::Other => fault.remedy(),
+            TlsFault::OldCertificate
+            | TlsFault::Unsuitable
+            | TlsFault::Closed
+            | TlsFault::Other => fault.remedy(),
         }
     }
 }

@@ -118,8 +118,8 @@ impl From<Acl> for AclRow {
 /// The client that asks.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct AclSubject<'a> {
-    /// Its user's name, without `User:`.
-    pub(crate) user: &'a str,
+    /// The spellings of its user's name, without `User:`.
+    pub(crate) names: &'a [String],
     pub(crate) address: IpAddr,
 }
 
@@ -137,7 +137,7 @@ impl Acl {
         let is_user = self
             .principal
             .strip_prefix(USER)
-            .is_some_and(|name| name == subject.user || name == WILDCARD);
+            .is_some_and(|name| name == WILDCARD || subject.names.iter().any(|own| own == name));
         let is_host = || {
             self.host == WILDCARD
                 || self

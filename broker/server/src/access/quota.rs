@@ -125,20 +125,22 @@ pub(crate) struct QuotaMeter<'a> {
 }
 
 impl Access {
-    /// Returns the quotas of a client, or `None` if it has none.
-    pub(crate) fn meter(&self, user: &str, client_id: &str) -> Option<QuotaMeter<'_>> {
+    /// Returns the quotas of a client, or `None` if it has none. `user` has the spellings of one name.
+    pub(crate) fn meter(&self, user: &[String], client_id: &str) -> Option<QuotaMeter<'_>> {
         let rules: Arc<AccessRules> =
             Some(self.rules()).filter(|rules| !rules.document.quotas.0.is_empty())?;
-        let scopes = |name: &str| {
-            [
-                QuotaScope::Named(name.to_owned()),
-                QuotaScope::Each,
-                QuotaScope::All,
-            ]
+        let unnamed = [QuotaScope::Each, QuotaScope::All];
+        let users = user
+            .iter()
+            .cloned()
+            .map(QuotaScope::Named)
+            .chain(unnamed.clone());
+        let clients = || {
+            [QuotaScope::Named(client_id.to_owned())]
+                .into_iter()
+                .chain(unnamed.clone())
         };
-        let entities = scopes(user)
-            .into_iter()
-            .flat_map(|user| scopes(client_id).map(|client| (user.clone(), client)));
+        let entities = users.flat_map(|user| clients().map(move |client| (user.clone(), client)));
         let mut limits: Vec<(QuotaKind, f64, u64)> = Vec::new();
         for ((users, clients), rates) in
             entities.filter_map(|entity| rules.document.quotas.0.get_key_value(&entity))

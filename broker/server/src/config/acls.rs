@@ -41,10 +41,11 @@ impl AclConfig {
         ])
     }
 
-    /// Returns true if a user name is among the super users.
-    pub(crate) fn is_super_user(&self, name: &str) -> bool {
+    /// Returns true if any spelling of a user's name is among the super users.
+    pub(crate) fn is_super_user(&self, spellings: &[String]) -> bool {
         self.super_users
             .iter()
-            .any(|principal| principal.strip_prefix(USER) == Some(name))
+            .filter_map(|principal| principal.strip_prefix(USER))
+            .any(|name| spellings.iter().any(|own| own == name))
     }
 }

@@ -60,7 +60,7 @@ impl Caller<'_> {
             || config
                 .mirror_users
                 .iter()
-                .any(|name| name == self.principal.name())
+                .any(|name| self.principal.is_called(name))
     }
 
     /// Checks that the client may perform an action.
@@ -74,7 +74,8 @@ impl Caller<'_> {
             _ if names_some => self.is_named(config),
             _ if self.is_local() => true,
             MirrorAction::Write(topic_id) => {
-                let is_taken = owner(mirrors, topic_id).is_some_and(|owner| owner != user);
+                let is_taken =
+                    owner(mirrors, topic_id).is_some_and(|owner| !self.principal.is_called(&owner));
                 !is_taken || !has_been_begun(&mirrors.topics, topic_id)
             }
             MirrorAction::Promote => true,

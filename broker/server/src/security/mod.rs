@@ -9,6 +9,7 @@
 //! passwords and keys never reach a log or a response, and a client cannot see which credential was wrong.
 //! Certificates, keys and users are reloaded when their files change ([`Security::refresh`]).
 
+mod client_verifier;
 mod data_dir;
 mod failures;
 mod kerberos;
@@ -46,18 +47,23 @@ use crate::{
 
 pub(crate) use failures::{AuthFailure, printable};
 pub(crate) use session::SaslSession;
-pub(crate) use tls::subject;
 
-/// A connection's identity: Kafka's `User:NAME`.
+/// A connection's identity: Kafka's `User:NAME`. It holds at least one spelling of the name, and Kafka's comes first.
 #[derive(Clone, PartialEq, Eq)]
-pub(crate) struct Principal(Arc<str>);
+pub(crate) struct Principal(Arc<[String]>);
 
 impl Principal {
     pub(crate) const ANONYMOUS: &str = "ANONYMOUS";
 
-    /// Creates a principal from a SASL name or a certificate subject.
+    /// Creates a principal from a name with one spelling, such as that of SASL.
     pub(crate) fn user(name: &str) -> Self {
-        Self(Arc::from(name))
+        Self(Arc::from([name.to_owned()]))
+    }
+
+    /// Names the holder of a certificate by its subject. Returns `None` if that cannot be read.
+    pub(crate) fn of_certificate(certificate: &[u8]) -> Option<Self> {
+        let spellings = broker_credentials::subject_spellings(certificate);
+        (!spellings.is_empty()).then(|| Self(spellings.into()))
     }
 
     /// Returns the principal of unauthenticated clients.
@@ -71,13 +77,23 @@ impl Principal {
 
     /// The name, without `User:`.
     pub(crate) fn name(&self) -> &str {
+        self.0.first().map_or("", String::as_str)
+    }
+
+    /// Returns every name under which an ACL, a quota or a setting may mean this user.
+    pub(crate) fn spellings(&self) -> &[String] {
         &self.0
+    }
+
+    /// Returns true if a name means this user.
+    pub(crate) fn is_called(&self, name: &str) -> bool {
+        self.0.iter().any(|spelling| spelling == name)
     }
 }
 
 impl fmt::Display for Principal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "User:{}", self.0)
+        write!(f, "User:{}", self.name())
     }
 }
 

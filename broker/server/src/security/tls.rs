@@ -6,25 +6,28 @@ use std::{
 };
 
 use broker_common::sync::RwLock;
-use broker_credentials::{KeyFile, KeyUse};
+use broker_credentials::{
+    KeyFile, KeyUse,
+    trust::{TrustStore, certified_key},
+};
 use tokio_rustls::{
     TlsAcceptor,
     rustls::{
-        Error as RustlsError, InconsistentKeys, RootCertStore, ServerConfig,
-        SupportedProtocolVersion,
+        Error as RustlsError, InconsistentKeys, ServerConfig, SupportedProtocolVersion,
         crypto::ring,
         pki_types::{
             CertificateDer, PrivateKeyDer,
             pem::{self, PemObject},
         },
-        server::WebPkiClientVerifier,
+        sign::SingleCertAndKey,
         version::{TLS12, TLS13},
     },
 };
-use x509_cert::{certificate::Version, der::Decode};
 use zeroize::Zeroizing;
 
-use super::{FileStamp, reload::ReloadTrigger, unusable, validity::Validity};
+use super::{
+    FileStamp, client_verifier::ClientVerifier, reload::ReloadTrigger, unusable, validity::Validity,
+};
 use crate::{
     config::security::{ClientAuth, SecurityProtocol, TlsConfig, TlsVersion},
     error::{Error, FileFault},
@@ -103,12 +106,19 @@ fn files(config: &TlsConfig) -> Vec<PathBuf> {
 fn read(config: &TlsConfig) -> Result<LoadedCertificates, Error> {
     let seen = FileStamp::all(&files(config));
     let chain = certificates(&config.certificate_file, KeyUse::Chain)?;
-    if chain.first().is_some_and(is_version_1) {
-        return Err(unusable(&config.certificate_file, FileFault::Version1));
-    }
     let key = PrivateKeyDer::from_pem_slice(&read_pem(&config.key_file, KeyUse::Key)?);
     let key =
         key.map_err(|error| unusable(&config.key_file, pem_fault(error, FileFault::NoKey)))?;
+    let validity = Validity::of(&chain);
+    let own = certified_key(chain, key).map_err(|error| {
+        if error == RustlsError::InconsistentKeys(InconsistentKeys::KeyMismatch) {
+            unusable(&config.key_file, FileFault::OtherKey)
+        } else {
+            unusable(&config.certificate_file, FileFault::Tls(error))
+        }
+    })?;
+    let own = Arc::new(SingleCertAndKey::from(own));
+
     let provider = Arc::new(ring::default_provider());
     let versions: &[&SupportedProtocolVersion] = match config.min_version {
         TlsVersion::V1_2 => &[&TLS12, &TLS13],
@@ -119,43 +129,30 @@ fn read(config: &TlsConfig) -> Result<LoadedCertificates, Error> {
             .with_protocol_versions(versions)
             .map_err(|error| unusable(&config.key_file, FileFault::Tls(error)))
     };
-    let with = |builder: tokio_rustls::rustls::ConfigBuilder<_, _>| {
-        builder
-            .with_single_cert(chain.clone(), key.clone_key())
-            .map(Arc::new)
-            .map_err(|error| {
-                if error == RustlsError::InconsistentKeys(InconsistentKeys::KeyMismatch) {
-                    unusable(&config.key_file, FileFault::OtherKey)
-                } else {
-                    unusable(&config.certificate_file, FileFault::Tls(error))
-                }
-            })
-    };
-    let sasl_ssl = with(builder()?.with_no_client_auth())?;
+    let sasl_ssl = Arc::new(
+        builder()?
+            .with_no_client_auth()
+            .with_cert_resolver(Arc::clone(&own) as _),
+    );
     let ssl = match (&config.client_ca_file, config.client_auth) {
         (None, _) | (_, ClientAuth::None) => Arc::clone(&sasl_ssl),
         (Some(ca_file), wanted) => {
-            let mut roots = RootCertStore::empty();
+            let mut trusted = TrustStore::default();
             for certificate in certificates(ca_file, KeyUse::Authorities)? {
-                let added = roots.add(certificate);
+                let added = trusted.add(&certificate);
                 added.map_err(|error| unusable(ca_file, FileFault::Tls(error)))?;
             }
-            let clients =
-                WebPkiClientVerifier::builder_with_provider(Arc::new(roots), Arc::clone(&provider));
-            let clients = if wanted == ClientAuth::Requested {
-                clients.allow_unauthenticated()
-            } else {
-                clients
-            };
-            let clients = clients
-                .build()
-                .map_err(|error| unusable(ca_file, FileFault::ClientCa(error.to_string())))?;
-            with(builder()?.with_client_cert_verifier(clients))?
+            let clients = ClientVerifier::new(trusted, wanted != ClientAuth::Requested);
+            Arc::new(
+                builder()?
+                    .with_client_cert_verifier(Arc::new(clients))
+                    .with_cert_resolver(own),
+            )
         }
     };
     Ok(LoadedCertificates {
         seen,
-        validity: Validity::of(&chain),
+        validity,
         ssl,
         sasl_ssl,
     })
@@ -189,46 +186,11 @@ fn pem_fault(error: pem::Error, nothing: FileFault) -> FileFault {
     FileFault::NotPem
 }
 
-fn is_version_1(certificate: &CertificateDer<'_>) -> bool {
-    x509_cert::Certificate::from_der(certificate)
-        .is_ok_and(|certificate| certificate.tbs_certificate().version() == Version::V1)
-}
-
-/// The subject of a certificate as Kafka names it, such as `CN=loader,O=Example`; none if it cannot be read.
-pub(crate) fn subject(certificate: &CertificateDer<'_>) -> Option<String> {
-    let certificate = x509_cert::Certificate::from_der(certificate).ok()?;
-    Some(certificate.tbs_certificate().subject().to_string())
-}
-
 #[cfg(test)]
 mod tests {
     use test_support::Authority;
 
     use super::*;
-
-    #[test]
-    fn a_client_is_named_by_the_subject_of_its_certificate() {
-        let folder = tempfile::tempdir().unwrap();
-        let authority = Authority::new(folder.path(), "ours").unwrap();
-        let client = authority.client("loader").unwrap();
-        let certificate = certificates(&client.certificate_file, KeyUse::Chain)
-            .unwrap()
-            .remove(0);
-        assert_eq!(subject(&certificate).unwrap(), "CN=loader,O=Test");
-        assert_eq!(subject(&CertificateDer::from(vec![0x30, 0x82, 0xff])), None);
-    }
-
-    /// `CN=broker`, without extensions.
-    const VERSION_1: &str = "\
------BEGIN CERTIFICATE-----\n\
-MIIBHzCBxQIUB9LWphl8xN3XQLup9y8NEbcEjwMwCgYIKoZIzj0EAwIwETEPMA0G\n\
-A1UEAwwGYnJva2VyMCAXDTI2MTIwMTAwNTUyMloYDzIxMjYxMTA3MDA1NTIyWjAR\n\
-MQ8wDQYDVQQDDAZicm9rZXIwWTATBgcqhkjOPQIBBggqhkjOPQMBBwNCAASfPBpc\n\
-2VDuCtEOKueXAChCg12xbtCIA5hXD5vQyvQpvV9IekGqMRhdWAykjoCLsjbLy/5T\n\
-of49YpOBCciHxPRQMAoGCCqGSM49BAMCA0kAMEYCIQCaeQRTEJFaiGuk+CGjBcy3\n\
-4gHBdQkAjAig+1zhBvVP0wIhAN3uEdl0vymHYIRLvLMY/dJ8vlht+WLhmKeN/SCI\n\
-EqIb\n\
------END CERTIFICATE-----\n";
 
     #[test]
     fn a_chain_is_good_as_long_as_all_of_it_is() {
@@ -261,8 +223,6 @@ EqIb\n\
         let other = authority.host("other", &["localhost"]).unwrap();
         let empty = folder.path().join("empty");
         std::fs::write(&empty, "").unwrap();
-        let old = folder.path().join("old");
-        std::fs::write(&old, VERSION_1).unwrap();
         let good = TlsConfig {
             certificate_file: host.certificate_file.clone(),
             key_file: host.key_file.clone(),
@@ -271,7 +231,6 @@ EqIb\n\
         Tls::open(&good).unwrap();
         for (certificate_file, key_file, at_fault, about) in [
             (&empty, &host.key_file, &empty, "no certificate"),
-            (&old, &host.key_file, &old, "it is X.509 version 1"),
             (&host.certificate_file, &empty, &empty, "no private key"),
             (
                 &host.certificate_file,

@@ -37,9 +37,12 @@ pub(super) fn properties(
         .map_or("127.0.0.1", |_| "localhost");
     let mut protocols = String::new();
     for (name, port) in &options.listeners {
+        let is_numbered = name.ends_with(|character: char| character.is_ascii_digit());
+        let host = if is_numbered { "localhost" } else { host };
         listener.push_str(&format!(",{name}://127.0.0.1:{port}"));
         advertised.push_str(&format!(",{name}://{host}:{port}"));
-        protocols.push_str(&format!(",{name}:{name}"));
+        let protocol = name.trim_end_matches(|character: char| character.is_ascii_digit());
+        protocols.push_str(&format!(",{name}:{protocol}"));
     }
     let role = match controllers {
         Controllers::Voters(voters) => {

@@ -30,7 +30,7 @@ use tracing::{debug, error};
 use self::read_buffer::ReadBuffer;
 use crate::{
     config::security::ListenerConfig,
-    security::{AuthFailure, Principal, SaslSession, subject},
+    security::{AuthFailure, Principal, SaslSession},
     shared::Shared,
     wire::{
         admission::AdmissionPermit,
@@ -203,7 +203,7 @@ async fn secure(
         Some(certificate) => {
             let unnamed =
                 || CloseReason::NotAuthenticated("a certificate without a subject".into());
-            Principal::user(&subject(certificate).ok_or_else(unnamed)?)
+            Principal::of_certificate(certificate).ok_or_else(unnamed)?
         }
     };
     Ok((Stream::Tls(Box::new(stream)), principal))

@@ -106,9 +106,10 @@ impl From<Uuid> for TopicSelector<'_> {
 impl Context<'_> {
     /// Returns the client as ACLs see it, or `None` if it may do everything.
     pub(super) fn subject(&self) -> Option<AclSubject<'_>> {
-        let (acls, user) = (&self.broker.config.acls, self.principal.name());
-        (acls.enabled && !acls.is_super_user(user)).then(|| AclSubject {
-            user,
+        let acls = &self.broker.config.acls;
+        let names = self.principal.spellings();
+        (acls.enabled && !acls.is_super_user(names)).then(|| AclSubject {
+            names,
             address: self.peer.ip(),
         })
     }

@@ -228,7 +228,7 @@ fn heartbeat(
         viewer: hash(
             context
                 .subject()
-                .map(|subject| (subject.user, subject.address)),
+                .map(|subject| (subject.names, subject.address)),
         ),
         matched: None,
     }

@@ -166,7 +166,7 @@ fn check(context: &Context<'_>, name: &str) -> Result<(), Refusal> {
     context.require(Operation::Alter, Resource::Cluster)?;
     let acls = &context.broker.config.acls;
     if !acls.enabled
-        && !acls.is_super_user(context.principal.name())
+        && !acls.is_super_user(context.principal.spellings())
         && !context.caller().is_local()
     {
         return refuse(

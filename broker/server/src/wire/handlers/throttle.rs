@@ -37,7 +37,7 @@ impl<'a> Throttle<'a> {
         Self {
             meter: broker
                 .access
-                .meter(context.principal.name(), client_id)
+                .meter(context.principal.spellings(), client_id)
                 .filter(|_| !is_broker()),
             clock: &*broker.clock,
         }
