@@ -1,6 +1,7 @@
 //! `logferry cluster`, and a load from a cluster, by the steps of `docs/reference/cluster.md`.
 
 mod backup;
+mod broker_settings;
 mod certificates;
 mod clients;
 mod copies;

@@ -160,7 +160,7 @@ fn reassignment(tools: &mut Tools<'_>) {
     tools.connected(REASSIGN, &["--list"], &["No partition reassignments found"]);
 }
 
-/// Moves partition 0 to these brokers. Omits `--throttle`, which needs broker settings that change at run time.
+/// Moves partition 0 to these brokers. `--verify` removes the throttle.
 fn reassign(tools: &mut Tools<'_>, brokers: &[i32]) {
     let row = format!(
         r#"{{"topic":"{}","partition":0,"replicas":{brokers:?}}}"#,
@@ -168,11 +168,19 @@ fn reassign(tools: &mut Tools<'_>, brokers: &[i32]) {
     );
     let file = json_file(&format!(r#"{{"partitions":[{row}],"version":1}}"#));
     let plan = ["--reassignment-json-file", file.path().to_str().unwrap()];
-    let execute = [&plan[..], &["--execute"]].concat();
-    tools.connected(REASSIGN, &execute, &["Successfully started"]);
+    let execute = [&plan[..], &["--execute", "--throttle", "50000000"]].concat();
+    tools.connected(
+        REASSIGN,
+        &execute,
+        &["throttle limit was set", "Successfully started"],
+    );
     tools.wait_for("the move", |now| now.brokers == brokers);
     let verify = [&plan[..], &["--verify"]].concat();
-    tools.connected(REASSIGN, &verify, &["-0 is completed"]);
+    tools.connected(
+        REASSIGN,
+        &verify,
+        &["-0 is completed", "Clearing broker-level throttles"],
+    );
 }
 
 /// Asks for elections that are not needed: our controller gives a partition to its preferred leader unasked.

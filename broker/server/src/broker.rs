@@ -148,9 +148,11 @@ impl Broker {
         for report in &mut recovery {
             report_holes(report, &topics);
         }
+        let access = Access::open(&config, &security)?;
+        topics.adopt_settings(&access.rules().document.broker_settings);
         let work = TaskTracker::new();
         let node = Node {
-            access: Access::open(&config, &security)?,
+            access,
             producer_ids: Mutex::new(0..0),
             steady_clock: SteadyClock::new(&*clock, last_written_ms),
             pool: BlockingPool::new(work.clone()),

@@ -16,6 +16,7 @@ use crate::error::Problem;
 
 pub(crate) mod acls;
 pub(crate) mod cluster;
+pub(crate) mod dynamic;
 pub(crate) mod groups;
 pub(crate) mod kerberos;
 pub(crate) mod security;

@@ -255,7 +255,7 @@ impl MirrorTarget {
     #[must_use]
     pub fn topic_settings(&self, topic: &TopicName) -> Option<Vec<TopicSetting>> {
         let topic = self.mirrors.topics.get(topic.as_str())?;
-        Some(settings::describe(&topic, &self.mirrors.config))
+        Some(settings::describe(&topic, &self.mirrors.topics.defaults()))
     }
 
     /// Notes the ends of a copy's source, by partition.
@@ -407,8 +407,10 @@ impl FollowRequest<'_> {
         let (wanted, topics) = (self.wanted, &self.mirrors.topics);
         check_source(topics, wanted)?;
         let settings = wanted.settings.as_deref();
-        let (overrides, mut left_out) =
-            overrides(&self.mirrors.config, settings.unwrap_or_default());
+        let (overrides, mut left_out) = overrides(
+            &self.mirrors.topics.defaults(),
+            settings.unwrap_or_default(),
+        );
         let is_new = topics.get(wanted.name.as_str()).is_none();
         if is_new {
             topics.create_as(
@@ -438,7 +440,7 @@ impl FollowRequest<'_> {
                 let mut merged = with_own(overrides, now, &[]);
                 settings::InheritedRetention::new(
                     settings.unwrap_or_default(),
-                    &self.mirrors.config,
+                    &self.mirrors.topics.defaults(),
                 )
                 .keep_restored(&mut merged, now);
                 settings::warn_of_replaced_retention(&here.name, now, &merged);

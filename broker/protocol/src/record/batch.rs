@@ -4,7 +4,8 @@ use bytes::Bytes;
 
 use super::codec::decompress;
 use super::control::ControlRecord;
-use super::header::{CRC_FROM, LENGTH_OVERHEAD, LOG_APPEND_TIME, MAGIC_AT};
+use super::filter::assemble;
+use super::header::{COMPRESSION_MASK, CRC_FROM, LENGTH_OVERHEAD, LOG_APPEND_TIME, MAGIC_AT};
 use super::legacy::take_legacy;
 use super::records::filled_by;
 use super::{BatchHeader, Compression, ControlType, Error, Records, Result};
@@ -98,6 +99,26 @@ impl RecordBatch {
             decompress(compression, &payload, max_decompressed_bytes)?.into()
         };
         Ok(Records::new(&self.header, payload))
+    }
+
+    /// Returns the batch in another codec, with the same records and a new checksum.
+    ///
+    /// # Errors
+    /// Those of [`Self::records`], or a malformed record.
+    pub fn with_compression(
+        &self,
+        compression: Compression,
+        max_decompressed_bytes: usize,
+    ) -> Result<Self> {
+        let records = self.records(max_decompressed_bytes)?;
+        records.iter().try_for_each(|record| record.map(drop))?;
+
+        let header = BatchHeader {
+            attributes: (self.header.attributes & !COMPRESSION_MASK)
+                | i16::from(compression.code()),
+            ..self.header.clone()
+        };
+        Self::parse(assemble(&header, compression, records.payload())?)
     }
 
     /// Returns true if the declared number of records exactly fills an uncompressed batch. Reads only the

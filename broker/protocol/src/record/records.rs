@@ -19,6 +19,10 @@ pub struct Records {
 }
 
 impl Records {
+    pub(super) fn payload(&self) -> &[u8] {
+        &self.payload
+    }
+
     pub(super) fn new(header: &BatchHeader, payload: Bytes) -> Self {
         let append_time = match header.timestamp_type() {
             TimestampType::CreateTime => None,

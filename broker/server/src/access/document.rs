@@ -1,12 +1,17 @@
-//! The stored form of ACLs, quotas and users: one JSON document, so that a change is atomic.
+//! The stored form of ACLs, quotas, users and the settings of brokers: one JSON document, so that a change is atomic.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use broker_protocol::ErrorCode;
 use serde::{Deserialize, Deserializer, Serialize, de::Error as _};
 
 use super::{acl::Acl, quota::Quotas};
-use crate::{error::change::ChangeError, security::stored_user::StoredUser};
+use crate::{
+    config::dynamic::DynamicSettings, error::change::ChangeError, security::stored_user::StoredUser,
+};
 
 const FORMAT: u32 = 1;
 /// The size limit, which a node of ZooKeeper sets.
@@ -21,6 +26,9 @@ pub(crate) struct AccessDocument {
     pub(crate) acls: BTreeSet<Acl>,
     pub(crate) quotas: Quotas,
     pub(crate) users: BTreeMap<String, StoredUser>,
+    /// Left out while it is empty, because releases before 0.11.0 refuse the field.
+    #[serde(default, skip_serializing_if = "DynamicSettings::is_empty")]
+    pub(crate) broker_settings: Arc<DynamicSettings>,
 }
 
 /// A change that a single broker appends to the document's file.
@@ -37,6 +45,7 @@ impl Default for AccessDocument {
             acls: BTreeSet::new(),
             quotas: Quotas::default(),
             users: BTreeMap::new(),
+            broker_settings: Arc::default(),
         }
     }
 }

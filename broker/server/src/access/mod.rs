@@ -1,4 +1,4 @@
-//! The rules that operators set through Kafka's API: ACLs, quotas and SCRAM users.
+//! The rules that operators set through Kafka's API: ACLs, quotas, SCRAM users and the settings of brokers.
 //!
 //! ```text
 //!  a change ─► `document` ─► access.json, or one node in ZooKeeper ─► AccessRules ─► `acl`: may a client do this?

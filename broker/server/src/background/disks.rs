@@ -10,6 +10,7 @@ use tracing::warn;
 
 use super::pause_unless;
 use crate::{
+    config::dynamic::DISK_RATE,
     pool::JobFailed,
     replica::{data_dirs::DataDir, partition::Partition},
     shared::Shared,
@@ -120,5 +121,12 @@ pub(super) async fn move_logs(shared: Arc<Shared>, stop: CancellationToken) {
 fn find(shared: &Shared, id: &TopicPartition) -> Option<(Arc<Partition>, u64)> {
     let topic = shared.topics.get(id.topic.as_str())?;
     let partition = topic.partition(id.partition).ok()?;
-    Some((Arc::clone(partition), topic.config.catch_up_rate))
+    let of_topic = Some(topic.config.catch_up_rate).filter(|rate| *rate > 0);
+    let of_broker = shared
+        .topics
+        .defaults()
+        .dynamic
+        .rate(shared.config.node_id, DISK_RATE);
+    let rate = of_topic.into_iter().chain(of_broker).min();
+    Some((Arc::clone(partition), rate.unwrap_or(0)))
 }

@@ -7,9 +7,7 @@ use broker_protocol::{ErrorCode, TopicName};
 use broker_replication::BrokerId;
 use uuid::Uuid;
 
-pub(crate) use self::in_cluster::{
-    MIN_ISR, check_replicas, create as create_in_cluster, create_as,
-};
+pub(crate) use self::in_cluster::{check_replicas, create as create_in_cluster, create_as};
 use super::topic_config::Overrides;
 use crate::{cluster::node::Node, error::change::ChangeError, pool::JobFailed};
 

@@ -4,3 +4,4 @@ pub(crate) mod checkpoint;
 pub(crate) mod fetcher;
 pub(crate) mod in_sync;
 pub(crate) mod repair;
+mod throttle;

@@ -24,16 +24,18 @@ use crate::replica::data_dirs::{DataDirs, OpenedDirs};
 use crate::{
     cluster::{
         file_store::{MetadataStore, MirrorOf, PendingDeletion, TopicRecord},
-        topic_config::{CONSUMER_OFFSETS, Overrides, TRANSACTION_STATE, TopicConfig},
+        topic_config::{Overrides, TopicConfig},
     },
-    config::BrokerConfig,
+    config::{BrokerConfig, dynamic::DynamicSettings},
     error::{Error, change::ChangeError},
     replica::partition::Partition,
 };
 
 pub(crate) use self::topic::Topic;
+pub(crate) use super::topic_config::is_internal;
 
 mod reconciler;
+mod settings;
 mod topic;
 
 /// The time that a mirror gets to create a deleted copy again, before a client may create the topic by asking for it.
@@ -45,11 +47,6 @@ pub(crate) fn first_epoch(now_ms: i64) -> i32 {
     const BEGIN_MS: i64 = 1_767_225_600_000;
     let seconds = now_ms.saturating_sub(BEGIN_MS) / 1000;
     i32::try_from(seconds).unwrap_or(0).max(0)
-}
-
-/// Returns true if Kafka keeps its own state in a topic of this name.
-pub(crate) fn is_internal(name: &str) -> bool {
-    matches!(name, CONSUMER_OFFSETS | TRANSACTION_STATE)
 }
 
 #[derive(Debug, Default)]
@@ -90,6 +87,8 @@ impl TopicIndex {
 #[derive(Debug)]
 pub(crate) struct Topics {
     config: Arc<BrokerConfig>,
+    /// The settings of brokers from which the topics have their defaults. Replaced under `changing`.
+    dynamic: RwLock<Arc<DynamicSettings>>,
     dirs: DataDirs,
     /// A single broker's store; `None` in a cluster.
     store: Option<Box<dyn MetadataStore>>,
@@ -183,6 +182,7 @@ impl Topics {
                 .as_ref()
                 .map_or_else(OnceLock::new, |store| store.cluster_id().into()),
             store,
+            dynamic: RwLock::default(),
             unassigned: Mutex::default(),
             index: RwLock::default(),
             changing: Mutex::new(()),
@@ -208,7 +208,7 @@ impl Topics {
         record: TopicRecord,
         found: &mut HashMap<TopicPartition, PartitionLog>,
     ) -> Topic {
-        let config = TopicConfig::new(&self.config, &record.configs);
+        let config = self.config_of(&name, &record.configs);
         let open = |(partition, &leader_epoch): (i32, &i32)| {
             let id = TopicPartition {
                 topic: name.clone(),
@@ -413,7 +413,7 @@ impl Topics {
         let _changing = self.changing.lock();
         self.check_create(name, partitions)?;
         self.check_id(topic_id)?;
-        let config = TopicConfig::new(&self.config, &overrides);
+        let config = self.config_of(name, &overrides);
         let partitions = self.make_partitions(name, topic_id, &config, 0..partitions)?;
         let topic = Topic {
             name: name.clone(),
@@ -476,43 +476,6 @@ impl Topics {
             self.check_limit(self.read(|index| index.partitions), total - current)?;
         }
         Ok(topic)
-    }
-
-    /// Replaces a topic's settings with the result of `edit`. They are durable before they are visible, and
-    /// apply to later appends. `validate_only` changes nothing. Blocks on the disk.
-    ///
-    /// # Errors
-    /// The topic does not exist, `edit` fails, or the metadata write fails. Nothing has changed.
-    pub(crate) fn configure(
-        &self,
-        name: &TopicName,
-        validate_only: bool,
-        edit: impl FnOnce(&Overrides) -> Result<Overrides, ChangeError>,
-    ) -> Result<(), ChangeError> {
-        let _changing = self.changing.lock();
-        let old = self.get(name.as_str()).ok_or(ChangeError::Unknown)?;
-        let overrides = edit(&old.overrides)?;
-        if validate_only || overrides == old.overrides {
-            return Ok(());
-        }
-        let topic = Topic {
-            config: TopicConfig::new(&self.config, &overrides),
-            overrides,
-            ..Topic::clone(&old)
-        };
-        self.store()?.update_topic(&topic.name, &topic.record())?;
-        info!(topic = %name, "settings changed");
-        let topic = self.publish(topic);
-        for partition in topic.partitions.iter().flatten() {
-            let set = partition.with_log(|log| {
-                log.set_config(topic.config.log.clone());
-                Ok(())
-            });
-            if let Err(error) = set {
-                warn!(partition = %partition.id(), error = error.message(), "cannot apply the settings");
-            }
-        }
-        Ok(())
     }
 
     /// Changes a topic's mirror source with `edit`. `before_it_shows` runs once the change is durable but not

@@ -18,10 +18,10 @@ use super::{
 };
 use crate::{
     cluster::{
-        changes::{self, MIN_ISR, ReplicaAssignment, TopicSpec},
+        changes::{self, ReplicaAssignment, TopicSpec},
         file_store::MirrorOf,
         member::{CasRetries, Member},
-        topic_config::Overrides,
+        topic_config::{MIN_ISR, Overrides, UNCLEAN_ELECTION},
         topics::{Topic, first_epoch},
         zookeeper::{ClusterView, TopicOrigin, TopicView},
     },
@@ -29,7 +29,7 @@ use crate::{
 };
 
 /// The replication settings, which are not copied from the source.
-const OWN_SETTINGS: [&str; 2] = [MIN_ISR, "unclean.leader.election.enable"];
+const OWN_SETTINGS: [&str; 2] = [MIN_ISR, UNCLEAN_ELECTION];
 
 /// A standalone mirror's request to begin or continue a copy.
 pub(super) struct BeginRequest<'a> {
@@ -51,7 +51,7 @@ impl BeginRequest<'_> {
         } = *self;
         check_source(&mirrors.topics, wanted)?;
         let (settings, left_out) = overrides(
-            &mirrors.config,
+            &mirrors.topics.defaults(),
             wanted.settings.as_deref().unwrap_or_default(),
         );
         let mut begun = BegunCopy {
@@ -161,7 +161,7 @@ impl BeginRequest<'_> {
 
     async fn configure(&self, here: &Topic, settings: Overrides) -> Result<(), ChangeError> {
         let sent = self.wanted.settings.as_deref().unwrap_or_default();
-        let retention = InheritedRetention::new(sent, &self.mirrors.config);
+        let retention = InheritedRetention::new(sent, &self.mirrors.topics.defaults());
         let merged = move |now: &Overrides| {
             let mut merged = with_own(settings.clone(), now, &OWN_SETTINGS);
             retention.keep_restored(&mut merged, now);

@@ -124,7 +124,7 @@ impl MirrorTarget {
         check_source(topics, wanted)?;
         self.mirrors.claims.check(&wanted.name, &self.source)?;
         let settings = wanted.settings.as_deref().unwrap_or_default();
-        let (_, left_out) = overrides(&self.mirrors.config, settings);
+        let (_, left_out) = overrides(&self.mirrors.topics.defaults(), settings);
         let mut partitions = Vec::new();
         if let Some(here) = topics.get(wanted.name.as_str()) {
             check_copy(&here, wanted)?;

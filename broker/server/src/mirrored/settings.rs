@@ -10,12 +10,9 @@ use broker_protocol::topic_settings::{
     VISIBILITY, mirror_writer,
 };
 
-use crate::{
-    cluster::{
-        topic_config::{KEYS, MIRROR, Overrides, key},
-        topics::Topic,
-    },
-    config::BrokerConfig,
+use crate::cluster::{
+    topic_config::{KEYS, MIRROR, Overrides, TopicDefaults, key},
+    topics::Topic,
 };
 
 /// The settings that control a copy's mirror. A promotion removes them.
@@ -28,7 +25,7 @@ pub(super) const MIRROR_CONTROLS: [&str; 4] = [
 
 /// Splits settings into accepted overrides and messages for the rejected ones.
 pub(super) fn overrides(
-    config: &BrokerConfig,
+    defaults: &TopicDefaults,
     settings: &[(String, String)],
 ) -> (Overrides, Vec<String>) {
     let (mut overrides, mut left_out) = (Overrides::default(), Vec::new());
@@ -37,14 +34,14 @@ pub(super) fn overrides(
         let name = inherited.unwrap_or(sent);
         if inherited
             .and_then(key)
-            .is_some_and(|key| !overrides_default(name, value, &key.default(config)))
+            .is_some_and(|key| !overrides_default(name, value, &defaults.value(key)))
         {
             continue;
         }
 
         let mut with = overrides.clone();
         let set = with.set(name, value);
-        match set.and_then(|()| with.check_for("", config)) {
+        match set.and_then(|()| with.check_for("", &defaults.config)) {
             Ok(()) => overrides = with,
             Err(reason) => left_out.push(format!("{name} = {value} ({reason})")),
         }
@@ -82,6 +79,8 @@ pub(super) fn with_own(mut wanted: Overrides, now: &Overrides, more: &[&str]) ->
         }
     }
 
+    wanted.has_safe_min_isr = now.has_safe_min_isr;
+
     let mut gaps = CopyGaps::from_setting(now.get(MIRROR_GAPS));
     gaps.inherit(CopyGaps::from_setting(wanted.get(MIRROR_GAPS)));
     set_gaps(&mut wanted, &gaps);
@@ -92,11 +91,11 @@ pub(super) fn with_own(mut wanted: Overrides, now: &Overrides, more: &[&str]) ->
 pub(super) struct InheritedRetention(Vec<(&'static str, String)>);
 
 impl InheritedRetention {
-    pub(super) fn new(sent: &[(String, String)], config: &BrokerConfig) -> Self {
+    pub(super) fn new(sent: &[(String, String)], defaults: &TopicDefaults) -> Self {
         let inherited = ["retention.ms", "retention.bytes"]
             .into_iter()
             .filter(|name| sent.iter().all(|(own, _)| own != name))
-            .filter_map(|name| Some((name, key(name)?.default(config))));
+            .filter_map(|name| Some((name, defaults.value(key(name)?))));
         Self(inherited.collect())
     }
 
@@ -136,12 +135,12 @@ pub(super) fn ignores_source_start(settings: &Overrides) -> bool {
 }
 
 /// Returns all settings of a topic, and its source if it is a copy.
-pub(super) fn describe(topic: &Topic, config: &BrokerConfig) -> Vec<TopicSetting> {
+pub(super) fn describe(topic: &Topic, defaults: &TopicDefaults) -> Vec<TopicSetting> {
     let stored = KEYS.iter().map(|key| {
         let own = topic.overrides.get(key.name);
         TopicSetting {
             name: key.name.to_owned(),
-            value: Some(own.map_or_else(|| key.default(config), str::to_owned)),
+            value: Some(own.map_or_else(|| defaults.value(key), str::to_owned)),
             set: own.is_some(),
         }
     });

@@ -562,7 +562,7 @@ async fn settings_of_the_broker_are_described_and_other_resources_are_refused() 
         )
     };
     assert_eq!(find("num.partitions"), ("9".to_owned(), 4, true));
-    assert_eq!(find("message.max.bytes"), ("1048588".to_owned(), 5, true));
+    assert_eq!(find("message.max.bytes"), ("1048588".to_owned(), 5, false));
     assert_eq!(
         find("advertised.listeners").0,
         format!("PLAINTEXT://{}", broker.address)

@@ -13,17 +13,17 @@ use broker_protocol::messages::{
 
 use crate::support::{PATIENCE, TestBroker, Wire, batch, name};
 
-const TOPIC: i8 = 2;
-const BROKER: i8 = 4;
-const SET: i8 = 0;
-const DELETE: i8 = 1;
+pub(crate) const TOPIC: i8 = 2;
+pub(crate) const BROKER: i8 = 4;
+pub(crate) const SET: i8 = 0;
+pub(crate) const DELETE: i8 = 1;
 const APPEND: i8 = 2;
 const SUBTRACT: i8 = 3;
 /// Sources as Kafka numbers them.
 const FROM_TOPIC: i8 = 1;
 const FROM_DEFAULT: i8 = 5;
 
-type Change<'a> = (&'a str, i8, Option<&'a str>);
+pub(crate) type Change<'a> = (&'a str, i8, Option<&'a str>);
 
 pub(crate) fn changes(
     kind: i8,
@@ -66,7 +66,11 @@ async fn alter_topic(wire: &mut Wire, topic: &str, of_it: &[Change<'_>]) -> &'st
 }
 
 /// Replaces all settings of a topic; the code.
-async fn replace(wire: &mut Wire, topic: &str, settings: &[(&str, Option<&str>)]) -> &'static str {
+pub(crate) async fn replace(
+    wire: &mut Wire,
+    topic: &str,
+    settings: &[(&str, Option<&str>)],
+) -> &'static str {
     let setting = |&(name, value): &(&str, Option<&str>)| AlterableConfig {
         name: name.into(),
         value: value.map(Into::into),
@@ -83,7 +87,7 @@ async fn replace(wire: &mut Wire, topic: &str, settings: &[(&str, Option<&str>)]
 }
 
 /// Value, source and the sources of its synonyms.
-async fn setting(wire: &mut Wire, topic: &str, key: &str) -> (String, i8, Vec<i8>) {
+pub(crate) async fn setting(wire: &mut Wire, topic: &str, key: &str) -> (String, i8, Vec<i8>) {
     let request = DescribeConfigsRequest {
         resources: vec![DescribeConfigsResource {
             resource_type: TOPIC,
@@ -199,8 +203,8 @@ async fn each_resource_has_its_own_outcome_and_a_refused_one_is_left_as_it_was()
         changes(TOPIC, "twice", &[good]),
         changes(TOPIC, "orders", &[good, ("flush.ms", SET, Some("soon"))]),
         changes(TOPIC, "twice", &[good]),
-        changes(BROKER, "1", &[("log.retention.ms", SET, Some("7"))]),
-        changes(BROKER, "", &[("log.retention.ms", SET, Some("7"))]),
+        changes(BROKER, "1", &[("num.partitions", SET, Some("7"))]),
+        changes(BROKER, "", &[("log.retention.ms", SET, Some("soon"))]),
         changes(8, "1", &[("root", SET, Some("DEBUG"))]),
     ];
     let outcomes = alter(&mut wire, resources, false).await;

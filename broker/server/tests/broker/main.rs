@@ -5,6 +5,8 @@ mod admin;
 #[cfg(test)]
 mod bad_groups;
 #[cfg(test)]
+mod broker_settings;
+#[cfg(test)]
 mod cluster;
 #[cfg(test)]
 mod compaction;
@@ -46,6 +48,8 @@ mod power_cut;
 mod produce;
 #[cfg(test)]
 mod quotas;
+#[cfg(test)]
+mod recompression;
 #[cfg(test)]
 mod refusals;
 #[cfg(test)]

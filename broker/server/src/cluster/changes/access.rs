@@ -1,4 +1,4 @@
-//! The changes of ACLs, quotas and users, on a single broker or in a cluster.
+//! The changes of ACLs, quotas, users and the settings of brokers, on a single broker or in a cluster.
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -24,8 +24,13 @@ pub(crate) async fn change<T: Send + 'static>(
         return Box::pin(change_in_cluster(member, edit)).await;
     }
     on_disk(node, move |node| {
-        node.access
-            .rewrite(&mut node.access.log(), &node.security, edit)
+        let mut log = node.access.log();
+        let changed = node.access.rewrite(&mut log, &node.security, edit);
+
+        // A write that has failed halfway may have changed the document too.
+        node.topics
+            .adopt_settings(&node.access.rules().document.broker_settings);
+        changed
     })
     .await
 }

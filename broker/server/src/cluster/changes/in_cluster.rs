@@ -11,18 +11,19 @@ use super::{CreatedTopic, ReplicaAssignment, TopicSpec};
 use crate::{
     cluster::{
         member::{CasRetries, Member},
-        topic_config::Overrides,
+        topic_config::{MIN_ISR, Overrides},
         zookeeper::{ClusterView, NewTopic, TopicOrigin},
     },
     config::BrokerConfig,
     error::change::ChangeError,
 };
 
-pub(crate) const MIN_ISR: &str = "min.insync.replicas";
+/// The number of replicas from which a topic can lose one and still have two in sync.
+const SAFE_FACTOR: usize = 3;
 /// A rough partition limit, checked before replicas are assigned; [`NewTopic::fits`] has the exact one.
 const MAX_PARTITIONS: usize = 100_000;
 
-/// Creates a topic. With three or more replicas, `min.insync.replicas` is 2 unless the client sets it.
+/// Creates a topic. With three or more replicas, `min.insync.replicas` is 2 by default.
 pub(crate) async fn create(
     member: &Member,
     config: &BrokerConfig,
@@ -66,10 +67,7 @@ pub(crate) async fn create_as(
         };
         let factor = replicas.first().map_or(0, Vec::len);
         check_new(&view, config, &replicas, factor)?;
-        if factor >= 3 && overrides.get(MIN_ISR).is_none() {
-            let set = overrides.set(MIN_ISR, "2");
-            set.map_err(|message| ChangeError::refusal(ErrorCode::InvalidConfig, message))?;
-        }
+        overrides.has_safe_min_isr = factor >= SAFE_FACTOR && overrides.get(MIN_ISR).is_none();
         let partitions = replicas.len();
         let topic = NewTopic {
             name: name.clone(),
@@ -152,7 +150,13 @@ pub(super) async fn configure(
     loop {
         let (session, view) = attempts.next().await?;
         let old = view.topic(name).ok_or(ChangeError::Unknown)?;
-        let overrides = edit(&old.overrides)?;
+        let mut overrides = edit(&old.overrides)?;
+
+        // Tools replace all settings with those that they know, which must not lower the number of replicas for acks=all.
+        let was_set = old.overrides.get(MIN_ISR).is_some();
+        let is_safe =
+            old.overrides.has_safe_min_isr || (was_set && old.least_replicas() >= SAFE_FACTOR);
+        overrides.has_safe_min_isr = is_safe && overrides.get(MIN_ISR).is_none();
         if validate_only {
             return Ok(());
         }

@@ -75,12 +75,13 @@ fn due(view: &ClusterView) -> Vec<Leaderless> {
     let brokers = view.registrations();
     let mut due = Vec::new();
     for (name, topic) in view.live_topics() {
-        let is_unclean = topic.overrides.get("unclean.leader.election.enable") == Some("true");
+        let is_unclean = topic.allows_unclean_election();
+        let min_isr = topic.min_isr();
         let states = (0..)
             .zip(&topic.states)
             .filter_map(|(index, stored)| Some((index, stored.as_ref()?)));
         for (partition, stored) in states.filter(|(_, stored)| stored.state.leader.is_none()) {
-            let (state, min_isr) = (&stored.state, topic.min_isr());
+            let state = &stored.state;
             let is_stuck = next(state, Event::Brokers(&brokers), min_isr) == *state;
             if is_stuck && (is_unclean || needs_longest_log(state, &brokers)) {
                 let id = TopicPartition {

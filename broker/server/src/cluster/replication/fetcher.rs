@@ -27,6 +27,7 @@ use tokio::{
     time::{Instant, sleep},
 };
 
+use super::throttle::{PartitionFacts, Throttles};
 use crate::{
     cluster::{
         member::{Member, isolation::IDLE_FETCH_WAIT},
@@ -148,22 +149,38 @@ pub(crate) async fn run(node: &Arc<Node>, member: &Member, dialer: &Arc<Dialer>,
 fn routes(node: &Node, member: &Member, me: Life) -> BTreeMap<FetcherKey, Vec<FollowedPartition>> {
     let view = member.view();
     let mut routes: BTreeMap<(BrokerId, u64), Vec<FollowedPartition>> = BTreeMap::new();
+    let settings = view.broker_settings();
+    let throttles = if settings.is_empty() {
+        Throttles::default()
+    } else {
+        Throttles::of(&view)
+    };
     for topic in node.topics.all() {
         for partition in topic.online() {
             let Writer::Leader(leader) = partition.writer() else {
                 continue;
             };
-            let catches_up = topic
-                .stored(partition.id().partition)
-                .is_some_and(|stored| {
-                    stored.state.adding.contains(&me.broker) && !stored.state.isr.contains(&me)
-                });
-            let rate = match topic.config.catch_up_rate {
-                _ if !catches_up => 0,
-                0 => member.settings().catch_up_rate.as_u64(),
-                own => own,
-            };
-            let followed = routes.entry((leader, rate)).or_default();
+            let index = partition.id().partition;
+            let rate = topic.stored(index).and_then(|stored| {
+                let state = &stored.state;
+                let is_added = state.adding.contains(&me.broker) && !state.isr.contains(&me);
+                let of_move = [
+                    topic.config.catch_up_rate,
+                    member.settings().catch_up_rate.as_u64(),
+                ]
+                .into_iter()
+                .find(|rate| is_added && *rate > 0);
+                let facts = PartitionFacts {
+                    settings: &topic.overrides,
+                    index,
+                    state,
+                };
+                of_move
+                    .into_iter()
+                    .chain(throttles.rate(&settings, facts, me.broker))
+                    .min()
+            });
+            let followed = routes.entry((leader, rate.unwrap_or(0))).or_default();
             followed.push(FollowedPartition {
                 key: (topic.topic_id, partition.id().partition),
                 partition: Arc::clone(partition),
@@ -182,6 +199,8 @@ fn routes(node: &Node, member: &Member, me: Life) -> BTreeMap<FetcherKey, Vec<Fo
             continue;
         };
         let (first, others) = followed.split_at(match followed.len() {
+            // Each lane would take the whole rate.
+            all if rate > 0 => all,
             all @ ..=SINGLE_LANE_PARTITIONS => all,
             _ => FIRST_LANE_PARTITIONS,
         });

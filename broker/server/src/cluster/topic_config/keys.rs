@@ -252,11 +252,11 @@ pub(crate) const KEYS: &[ConfigKey] = &[
         "9",
         "Level at which a broker compresses with lz4.",
     ),
-    kept(
+    enforced(
         "compression.type",
         Allowed::Words(&["producer", "uncompressed", "gzip", "snappy", "lz4", "zstd"]),
-        "producer",
-        "Codec of stored batches; this broker stores them as the producer compressed them.",
+        DefaultValue::Fixed("producer"),
+        "Codec of stored batches. With producer, they are stored as they arrive.",
     ),
     kept(
         "compression.zstd.level",
@@ -288,10 +288,10 @@ pub(crate) const KEYS: &[ConfigKey] = &[
         DefaultValue::Fixed("9223372036854775807"),
         "Time after which the log is flushed to disk; the broker's flush_interval applies if it is shorter.",
     ),
-    kept(
+    enforced(
         "follower.replication.throttled.replicas",
         Allowed::Replicas,
-        "",
+        DefaultValue::Fixed(""),
         "Replicas whose replication is throttled at the follower.",
     ),
     enforced(
@@ -300,10 +300,10 @@ pub(crate) const KEYS: &[ConfigKey] = &[
         DefaultValue::Fixed("4096"),
         "Bytes of log between two entries of the offset index.",
     ),
-    kept(
+    enforced(
         "leader.replication.throttled.replicas",
         Allowed::Replicas,
-        "",
+        DefaultValue::Fixed(""),
         "Replicas whose replication is throttled at the leader.",
     ),
     kept(

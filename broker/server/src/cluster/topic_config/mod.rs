@@ -9,21 +9,35 @@
 use broker_common::quantity::millis;
 use broker_log::{CompactionConfig, LogConfig, TimestampType, Visibility};
 
+use broker_protocol::record::Compression;
+
 use crate::config::BrokerConfig;
 
+mod defaults;
 mod keys;
 mod overrides;
 
 pub(crate) use broker_protocol::topic_settings::{
     CATCH_UP_RATE, MIRROR, MIRROR_ACCEPT_GAPS, MIRROR_PAUSED, VISIBILITY,
 };
-pub(crate) use keys::{ConfigType, Effect, KEYS, bytes_as_long, key, unlimited};
+pub(crate) use defaults::{
+    BROKER_NAMES, CLUSTER_WIDE, TopicDefaults, broker_name, checked_values, topic_key,
+};
+pub(crate) use keys::{ConfigKey, ConfigType, Effect, KEYS, bytes_as_long, key};
 pub(crate) use overrides::Overrides;
 
 /// The name of the topic that stores group state.
 pub(crate) const CONSUMER_OFFSETS: &str = "__consumer_offsets";
 /// The topic in which the transaction coordinator keeps its state.
 pub(crate) const TRANSACTION_STATE: &str = "__transaction_state";
+
+pub(crate) const MIN_ISR: &str = "min.insync.replicas";
+pub(crate) const UNCLEAN_ELECTION: &str = "unclean.leader.election.enable";
+
+/// Returns true if Kafka keeps its own state in a topic of this name.
+pub(crate) fn is_internal(name: &str) -> bool {
+    matches!(name, CONSUMER_OFFSETS | TRANSACTION_STATE)
+}
 
 /// A ratio from 0 to 1 in millionths.
 #[expect(
@@ -39,7 +53,9 @@ fn millionths(ratio: f64) -> u32 {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct TopicConfig {
     /// Replicas that acks=all needs.
-    pub(crate) min_insync_replicas: i64,
+    pub(crate) min_insync_replicas: usize,
+    /// The codec of stored batches; `None` keeps the producer's.
+    pub(crate) compression: Option<Compression>,
     /// Overrides the broker's `catch_up_rate`, unless it is 0.
     pub(crate) catch_up_rate: u64,
     /// True if mirroring of the topic is paused.
@@ -55,7 +71,11 @@ impl TopicConfig {
     pub(crate) fn new(config: &BrokerConfig, overrides: &Overrides) -> Self {
         let settings = EffectiveSettings { config, overrides };
         Self {
-            min_insync_replicas: settings.whole("min.insync.replicas"),
+            min_insync_replicas: settings.text(MIN_ISR).parse().unwrap_or(1),
+            compression: match &*settings.text("compression.type") {
+                "uncompressed" => Some(Compression::None),
+                name => name.parse().ok(),
+            },
             catch_up_rate: settings.size(CATCH_UP_RATE),
             mirror_paused: settings.text(MIRROR_PAUSED) == "true",
             accepts_gaps: settings.text(MIRROR_ACCEPT_GAPS) == "true",

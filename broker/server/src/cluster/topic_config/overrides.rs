@@ -6,8 +6,14 @@ use broker_protocol::topic_settings::MIRROR_RETENTION;
 use serde::{Deserialize, Serialize};
 use tracing::warn;
 
-use super::{CONSUMER_OFFSETS, EffectiveSettings, TRANSACTION_STATE, keys};
-use crate::config::BrokerConfig;
+use super::{CONSUMER_OFFSETS, EffectiveSettings, MIN_ISR, TRANSACTION_STATE, keys};
+use crate::config::{
+    BrokerConfig,
+    dynamic::{DynamicSettings, SettingScope},
+};
+
+/// The default of `min.insync.replicas` for a topic with three or more replicas.
+const SAFE_MIN_ISR: usize = 2;
 
 /// A topic's validated overrides. Serialized as a map from name to value.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -15,7 +21,12 @@ use crate::config::BrokerConfig;
     try_from = "BTreeMap<String, String>",
     into = "BTreeMap<String, String>"
 )]
-pub(crate) struct Overrides(BTreeMap<String, String>);
+pub(crate) struct Overrides {
+    values: BTreeMap<String, String>,
+    /// True if `min.insync.replicas` is not set, and is [`SAFE_MIN_ISR`] unless the cluster has another default. The map has
+    /// that number like a setting, so that brokers before 0.11.0 keep to it.
+    pub(crate) has_safe_min_isr: bool,
+}
 
 impl Overrides {
     /// Builds overrides from name-value pairs.
@@ -43,31 +54,50 @@ impl Overrides {
         let key = keys::key(name).ok_or_else(|| format!("unknown topic config name: {name}"))?;
         let value = key.normalised(value);
         key.check(&value)?;
-        self.0.insert(name.to_owned(), value);
+        self.values.insert(name.to_owned(), value);
         Ok(())
     }
 
     /// Gives a setting the value that it has in `other`, which may be the default.
     pub(crate) fn copy_from(&mut self, other: &Self, name: &str) {
         match other.get(name) {
-            Some(value) => self.0.insert(name.to_owned(), value.to_owned()),
-            None => self.0.remove(name),
+            Some(value) => self.values.insert(name.to_owned(), value.to_owned()),
+            None => self.values.remove(name),
         };
     }
 
     /// Reverts a setting to the broker's default.
     pub(crate) fn remove(&mut self, name: &str) {
-        self.0.remove(name);
+        self.values.remove(name);
     }
 
     /// The topic's own value, if it has one.
     pub(crate) fn get(&self, name: &str) -> Option<&str> {
-        self.0.get(name).map(String::as_str)
+        self.values.get(name).map(String::as_str)
+    }
+
+    /// Returns the `min.insync.replicas` of a topic without a setting and without a default of the cluster.
+    pub(crate) const fn built_in_min_isr(&self) -> usize {
+        if self.has_safe_min_isr {
+            SAFE_MIN_ISR
+        } else {
+            1
+        }
+    }
+
+    /// Returns the `min.insync.replicas` in effect. The cluster's default never asks for more than the topic's `replicas`.
+    pub(crate) fn min_isr(&self, dynamic: &DynamicSettings, replicas: usize) -> usize {
+        let number = |text: &str| text.trim().parse::<usize>().ok();
+        let of_cluster = dynamic.get(SettingScope::Cluster, MIN_ISR).and_then(number);
+        self.get(MIN_ISR)
+            .and_then(number)
+            .or_else(|| Some(of_cluster?.min(replicas.max(1))))
+            .unwrap_or_else(|| self.built_in_min_isr())
     }
 
     /// Returns true if there are no overrides.
     pub(crate) fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.values.is_empty()
     }
 
     /// Checks the settings against each other and against the kind of topic.
@@ -147,7 +177,13 @@ impl TryFrom<BTreeMap<String, String>> for Overrides {
 
 impl From<Overrides> for BTreeMap<String, String> {
     fn from(overrides: Overrides) -> Self {
-        overrides.0
+        let mut values = overrides.values;
+        if overrides.has_safe_min_isr {
+            values
+                .entry(MIN_ISR.to_owned())
+                .or_insert_with(|| SAFE_MIN_ISR.to_string());
+        }
+        values
     }
 }
 

@@ -24,7 +24,6 @@ use crate::{
         copies_file::{CopiesFile, CopyRecord},
         file_store::{MirrorOf, read_cluster_id},
         member::Member,
-        topic_config::TopicConfig,
         zookeeper::{ClusterView, TopicView},
     },
     config::BrokerConfig,
@@ -138,6 +137,7 @@ impl Topics {
         deleted: &HashSet<Uuid>,
     ) -> ReconcileOutcome {
         let _changing = self.changing.lock();
+        *self.dynamic.write() = view.broker_settings();
         let mut pass = Reconciler {
             topics: self,
             member,
@@ -228,9 +228,13 @@ impl Reconciler<'_> {
         if is_whole && old_view.is_some_and(|old| Arc::ptr_eq(old, view)) {
             return;
         }
-        let same_settings = old_view
-            .is_some_and(|old| (&old.overrides, &old.origin) == (&view.overrides, &view.origin));
-        let config = TopicConfig::new(&self.topics.config, &view.overrides);
+        let config =
+            self.topics
+                .defaults()
+                .apply(name.as_str(), &view.overrides, view.least_replicas());
+        let same_settings = old_view.is_some_and(|old| old.origin == view.origin)
+            && old.as_ref().is_some_and(|old| old.config == config);
+        let terms = terms(view);
         let mut partitions = old
             .as_ref()
             .map(|old| old.partitions.clone())
@@ -260,9 +264,8 @@ impl Reconciler<'_> {
                 log.set_config(config.log.clone());
                 Ok(())
             });
-            let taken = configured.and_then(|()| {
-                partition.take_role(self.me, &stored.state, stored.version, terms(view))
-            });
+            let taken = configured
+                .and_then(|()| partition.take_role(self.me, &stored.state, stored.version, terms));
             if let Err(error) = taken {
                 warn_rate_limited!(partition = %partition.id(), error = error.message(), "cannot take the partition's role, retrying");
                 self.unassigned.unsettled.insert(name.clone());

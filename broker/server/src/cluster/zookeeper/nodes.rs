@@ -12,7 +12,10 @@ use uuid::Uuid;
 
 use super::StoredState;
 use crate::{
-    cluster::{file_store::MirrorOf, topic_config::Overrides},
+    cluster::{
+        file_store::MirrorOf,
+        topic_config::{MIN_ISR, Overrides},
+    },
     config::host_and_port,
 };
 
@@ -270,6 +273,9 @@ pub(super) struct ConfigNode {
     /// The [`LATER_SETTINGS`].
     #[serde(default, skip_serializing_if = "Overrides::is_empty")]
     logferry: Overrides,
+    /// True if the `min.insync.replicas` in `config` is only the default for the topic's replicas.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    min_isr_is_default: bool,
 }
 
 /// The settings that brokers before 0.10.0 lack. They would refuse a topic with one in `config`, and mirrors may set
@@ -282,6 +288,7 @@ impl ConfigNode {
             version: 1,
             config: overrides.clone(),
             logferry: Overrides::default(),
+            min_isr_is_default: overrides.has_safe_min_isr && overrides.get(MIN_ISR).is_none(),
         };
         for name in LATER_SETTINGS {
             node.logferry.copy_from(overrides, name);
@@ -293,6 +300,10 @@ impl ConfigNode {
     pub(super) fn into_overrides(mut self) -> Overrides {
         for name in LATER_SETTINGS {
             self.config.copy_from(&self.logferry, name);
+        }
+        if self.min_isr_is_default {
+            self.config.remove(MIN_ISR);
+            self.config.has_safe_min_isr = true;
         }
         self.config
     }

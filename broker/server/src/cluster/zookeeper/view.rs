@@ -21,7 +21,10 @@ use super::{
     nodes::{self, BrokerNode, ConfigNode, ControllerNode, StateNode, TopicNode, TopicOrigin},
 };
 use crate::{
-    access::AccessDocument, cluster::topic_config::Overrides, error::cluster::ClusterError,
+    access::AccessDocument,
+    cluster::topic_config::{Overrides, UNCLEAN_ELECTION},
+    config::dynamic::{DynamicSettings, SettingScope},
+    error::cluster::ClusterError,
     rate_limited::warn_rate_limited,
 };
 
@@ -58,6 +61,8 @@ pub(crate) struct TopicView {
     /// The replicas by partition, as the topic's node has them.
     pub(crate) assigned: Vec<Vec<BrokerId>>,
     pub(crate) overrides: Overrides,
+    /// The settings of brokers in the same view. Each topic has them, so that it counts as changed when they change.
+    pub(crate) broker_settings: Arc<DynamicSettings>,
     /// The version of the settings' node.
     pub(crate) config_version: i32,
     /// The states by partition; `None` until the controller has created one.
@@ -81,6 +86,25 @@ impl ClusterView {
         brokers
             .map(|(id, broker)| (*id, broker.registration))
             .collect()
+    }
+
+    pub(crate) fn broker_settings(&self) -> Arc<DynamicSettings> {
+        let stored = self
+            .access
+            .as_ref()
+            .map(|(document, _)| &document.broker_settings);
+        stored.cloned().unwrap_or_default()
+    }
+
+    fn share_broker_settings(&mut self) {
+        let settings = self.broker_settings();
+        for topic in self
+            .topics
+            .values_mut()
+            .filter(|topic| topic.broker_settings != settings)
+        {
+            Arc::make_mut(topic).broker_settings = Arc::clone(&settings);
+        }
     }
 
     /// Returns a topic, unless it is deleted.
@@ -120,8 +144,31 @@ impl TopicView {
 
     /// Returns `min.insync.replicas`. It has no default per broker, because controller and leaders must agree.
     pub(crate) fn min_isr(&self) -> usize {
-        let set = self.overrides.get("min.insync.replicas");
-        set.and_then(|text| text.trim().parse().ok()).unwrap_or(1)
+        self.overrides
+            .min_isr(&self.broker_settings, self.least_replicas())
+    }
+
+    /// Returns true if a replica that is not in sync may become the leader.
+    pub(crate) fn allows_unclean_election(&self) -> bool {
+        let default = || {
+            self.broker_settings
+                .get(SettingScope::Cluster, UNCLEAN_ELECTION)
+        };
+        self.overrides.get(UNCLEAN_ELECTION).or_else(default) == Some("true")
+    }
+
+    /// Returns the smallest number of replicas among the partitions, without the ones that a move is still filling.
+    pub(crate) fn least_replicas(&self) -> usize {
+        let adding = self.states.iter().map(|stored| {
+            stored
+                .as_ref()
+                .map_or(0, |stored| stored.state.adding.len())
+        });
+        let counts = self
+            .replicas()
+            .zip(adding)
+            .map(|(all, adding)| all.len().saturating_sub(adding));
+        counts.min().unwrap_or(1)
     }
 }
 
@@ -226,6 +273,7 @@ impl Watches {
         }
         if changed.everything || changed.access {
             session.read_access(&mut view).await?;
+            view.share_broker_settings();
         }
         session.read_topics(&mut view, &mut changed).await?;
         session.read_states(&mut view, changed.states).await?;
@@ -301,6 +349,7 @@ impl ZkSession {
                     }
                     NodeRead::Unusable => continue,
                 };
+                topic.broker_settings = view.broker_settings();
                 let old = view
                     .topics
                     .get(name)
@@ -342,6 +391,7 @@ impl ZkSession {
                     origin: topic.logferry.origin.clone(),
                     assigned: topic.into_replicas(),
                     overrides: config.into_overrides(),
+                    broker_settings: Arc::default(),
                     config_version: config_stat.version,
                     states: Vec::new(),
                 };

@@ -1,7 +1,7 @@
-//! `AlterConfigs` 0–2: replaces all settings of a topic; omitted settings revert to their defaults.
+//! `AlterConfigs` 0–2: replaces all settings of a topic or of brokers; omitted settings revert to their defaults.
 //!
 //! A change is durable before it is visible, and applies to later appends. Deviations from Apache Kafka:
-//! broker settings change only in the configuration file; loggers, groups and client metrics have no
+//! loggers, groups and client metrics have no
 //! settings; a state topic refuses settings that would lose its state (`INVALID_CONFIG`).
 
 use std::{collections::HashSet, sync::Arc};
@@ -16,13 +16,13 @@ use broker_protocol::{
 };
 
 use super::{
-    Context, Operation,
+    Context, Operation, alter_broker_configs,
     describe_configs::{BROKER, TOPIC, resource_of},
     refusal::{Refusal, outcome},
 };
 use crate::{
     cluster::{changes, topic_config::Overrides},
-    config::BrokerConfig,
+    config::{BrokerConfig, dynamic::SettingValues},
     error::change::ChangeError,
 };
 
@@ -41,6 +41,16 @@ pub(super) async fn handle(
             validate_only: request.validate_only,
         };
         let changed = match check(context, &target, &repeated, &resource.configs) {
+            Ok(()) if target.kind == BROKER => {
+                let named = |config: &AlterableConfig| {
+                    (
+                        config.name.to_string(),
+                        config.value.as_deref().unwrap_or_default().to_owned(),
+                    )
+                };
+                let values: SettingValues = resource.configs.iter().map(named).collect();
+                alter_broker_configs::change(context, &target, move |_| Ok(values.clone())).await
+            }
             Ok(()) => {
                 let configs = resource.configs;
                 change(context, &target, move |_, _| replace(&configs)).await
@@ -123,28 +133,23 @@ pub(super) fn check(
     Ok(())
 }
 
-/// Replaces a resource's settings with the result of `edit`, which gets the broker's and the topic's
-/// settings.
+/// Replaces a topic's settings with the result of `edit`, which gets the broker's configuration and the topic's own settings.
 pub(super) async fn change(
     context: &Context<'_>,
     target: &ConfigTarget,
     edit: impl Fn(&BrokerConfig, &Overrides) -> Result<Overrides, Refusal> + Send + 'static,
 ) -> Result<(), Refusal> {
-    match target.kind {
-        TOPIC => {}
-        BROKER => {
-            let message = "settings of this broker cannot be changed while it runs; change its \
-                           configuration file and restart it";
-            return Err((ErrorCode::InvalidRequest, message.to_owned()));
-        }
-        other => {
-            let message = format!("resources of type {other} have no settings on this broker");
-            return Err((ErrorCode::InvalidRequest, message));
-        }
+    if target.kind != TOPIC {
+        let message = format!(
+            "resources of type {} have no settings on this broker",
+            target.kind
+        );
+        return Err((ErrorCode::InvalidRequest, message));
     }
     let name = TopicName::try_from(target.name.clone())
         .map_err(|error| (ErrorCode::InvalidTopicException, error.to_string()))?;
-    let (config, topic) = (Arc::clone(&context.broker.config), name.clone());
+    let config = Arc::clone(&context.broker.config);
+    let topic = name.clone();
     let edit = move |overrides: &Overrides| {
         let edited = edit(&config, overrides)
             .map_err(|(code, message)| ChangeError::refusal(code, message))?;

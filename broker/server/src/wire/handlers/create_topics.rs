@@ -164,12 +164,12 @@ fn assigned(topic: &CreatableTopic) -> Result<ReplicaAssignment, Refusal> {
 }
 
 fn describe(broker: &Shared, overrides: &Overrides) -> Vec<CreatableTopicConfigs> {
-    let configs = describe_configs::topic_values(&broker.config, overrides);
+    let configs = describe_configs::topic_values(broker.topics.defaults(), overrides);
     let config = |described: describe_configs::DescribedConfig| CreatableTopicConfigs {
         name: ByteString::from_static(described.name),
-        read_only: described.is_ours(),
-        value: Some(described.value.into()),
-        config_source: described.source,
+        read_only: described.is_read_only,
+        value: Some(described.value().into()),
+        config_source: described.source(),
         is_sensitive: false,
     };
     configs.map(config).collect()

@@ -1,8 +1,10 @@
-//! `IncrementalAlterConfigs` 0–1: sets and deletes settings of a topic, appends to lists and subtracts from them.
+//! `IncrementalAlterConfigs` 0–1: sets and deletes settings of a topic or of brokers, appends to lists and subtracts from them.
 //!
-//! As in Apache Kafka, appending to an unset list starts from the default, duplicates are not added, and
+//! As in Apache Kafka, appending to an unset list starts from the default of the configuration file, duplicates are not added, and
 //! deleting an unset value succeeds. Deviations: see `alter_configs`; deleting `logferry.mirror` promotes a
 //! copy, and setting it demotes a topic.
+
+use std::sync::Arc;
 
 use broker_protocol::{
     ByteString, ErrorCode, TopicName,
@@ -13,14 +15,14 @@ use broker_protocol::{
 };
 
 use super::{
-    Context, Operation,
+    Context, Operation, alter_broker_configs,
     alter_configs::{ConfigEntry, ConfigTarget, change, check, duplicates},
     describe_configs::{BROKER, TOPIC},
     refusal::{Refusal, outcome},
 };
 use crate::{
-    cluster::topic_config::{self, ConfigType, MIRROR, Overrides},
-    config::BrokerConfig,
+    cluster::topic_config::{self, ConfigKey, ConfigType, MIRROR, Overrides},
+    config::{BrokerConfig, dynamic::SettingValues},
     mirrored::{self, MirrorAction},
 };
 
@@ -29,13 +31,6 @@ const SET: i8 = 0;
 const DELETE: i8 = 1;
 const APPEND: i8 = 2;
 const SUBTRACT: i8 = 3;
-
-/// The settings by which Apache Kafka throttles a broker.
-const THROTTLES: [&str; 3] = [
-    "leader.replication.throttled.rate",
-    "follower.replication.throttled.rate",
-    "replica.alter.log.dirs.io.max.bytes.per.second",
-];
 
 pub(super) async fn handle(
     context: &Context<'_>,
@@ -60,7 +55,11 @@ pub(super) async fn handle(
             {
                 change_mirror(context, &target, &resource.configs).await
             }
-            Ok(()) if target.kind == BROKER && clears_throttles(&resource.configs) => Ok(()),
+            Ok(()) if target.kind == BROKER => {
+                let config = Arc::clone(&context.broker.config);
+                let edit = move |old| apply_to_broker(&config, old, &resource.configs);
+                alter_broker_configs::change(context, &target, edit).await
+            }
             Ok(()) => {
                 let changes = resource.configs;
                 let edit =
@@ -81,15 +80,6 @@ pub(super) async fn handle(
         responses,
         ..IncrementalAlterConfigsResponse::default()
     }
-}
-
-/// Returns true if the changes only delete a broker's throttles, which are never set. Kafka's tool does that after
-/// every reassignment.
-fn clears_throttles(changes: &[AlterableConfig]) -> bool {
-    let clears = |change: &AlterableConfig| {
-        change.config_operation == DELETE && THROTTLES.contains(&&*change.name)
-    };
-    !changes.is_empty() && changes.iter().all(clears)
 }
 
 impl ConfigEntry for AlterableConfig {
@@ -151,42 +141,68 @@ fn apply_all(
 ) -> Result<Overrides, Refusal> {
     let mut overrides = old.clone();
     for change in changes {
-        apply(config, &mut overrides, change)?;
+        let name = &*change.name;
+        match next_value(config, topic_config::key(name), old.get(name), change)? {
+            Some(value) => overrides
+                .set(name, &value)
+                .map_err(|message| (ErrorCode::InvalidConfig, message))?,
+            None => overrides.remove(name),
+        }
     }
     Ok(overrides)
 }
 
-fn apply(
+fn apply_to_broker(
     config: &BrokerConfig,
-    overrides: &mut Overrides,
+    mut values: SettingValues,
+    changes: &[AlterableConfig],
+) -> Result<SettingValues, Refusal> {
+    for change in changes {
+        let name = &*change.name;
+        let old = values.remove(name);
+        let next = next_value(
+            config,
+            topic_config::topic_key(name),
+            old.as_deref(),
+            change,
+        )?;
+        values.extend(next.map(|value| (name.to_owned(), value)));
+    }
+    Ok(values)
+}
+
+/// Returns a setting's value after a change, or `None` if the change deletes it.
+fn next_value(
+    config: &BrokerConfig,
+    key: Option<&ConfigKey>,
+    old: Option<&str>,
     change: &AlterableConfig,
-) -> Result<(), Refusal> {
+) -> Result<Option<String>, Refusal> {
     let name = &*change.name;
     let given = change.value.as_deref().unwrap_or_default();
-    let value = match change.config_operation {
-        SET => given.to_owned(),
-        DELETE => {
-            overrides.remove(name);
-            return Ok(());
-        }
+    match change.config_operation {
+        SET => Ok(Some(given.to_owned())),
+        DELETE => Ok(None),
         APPEND | SUBTRACT => {
-            let key = topic_config::key(name).filter(|key| key.kind() == ConfigType::List);
-            let key = key.ok_or_else(|| {
-                let message = format!("cannot append to or subtract from {name}: it is not a list");
-                (ErrorCode::InvalidConfig, message)
-            })?;
-            let current = overrides.get(name).map(str::to_owned);
-            let current = current.unwrap_or_else(|| key.default(config));
-            combine(&current, given, change.config_operation == APPEND)
+            let key = key
+                .filter(|key| key.kind() == ConfigType::List)
+                .ok_or_else(|| {
+                    let message =
+                        format!("cannot append to or subtract from {name}: it is not a list");
+                    (ErrorCode::InvalidConfig, message)
+                })?;
+            let current = old.map_or_else(|| key.default(config), str::to_owned);
+            Ok(Some(combine(
+                &current,
+                given,
+                change.config_operation == APPEND,
+            )))
         }
         other => {
             let message = format!("unknown operation {other} for {name}: expected 0 to 3");
-            return Err((ErrorCode::InvalidRequest, message));
+            Err((ErrorCode::InvalidRequest, message))
         }
-    };
-    overrides
-        .set(name, &value)
-        .map_err(|message| (ErrorCode::InvalidConfig, message))
+    }
 }
 
 /// Adds missing items to a list, or removes items from it.

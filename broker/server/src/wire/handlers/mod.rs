@@ -22,6 +22,7 @@ use crate::{
 
 mod acls;
 mod add_to_txn;
+mod alter_broker_configs;
 mod alter_configs;
 mod alter_partition_reassignments;
 mod alter_replica_log_dirs;

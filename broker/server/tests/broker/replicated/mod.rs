@@ -1,6 +1,7 @@
 //! Several brokers in this process, with a real ZooKeeper. `tests/cluster` runs real processes under faults.
 
 mod access;
+mod broker_settings;
 mod copies;
 mod disks;
 mod groups;

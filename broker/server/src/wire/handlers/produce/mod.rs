@@ -1,7 +1,7 @@
 //! Produce 3–13. Versions 0–2 are advertised, but return `UNSUPPORTED_VERSION` for each partition. Version 13
 //! identifies topics by id; an unknown id gives `UNKNOWN_TOPIC_ID`.
 //!
-//! Each partition takes exactly one batch of record format 2, stored as received. Deviations from Apache
+//! Each partition takes exactly one batch of record format 2, stored as received unless its topic names a codec. Deviations from Apache
 //! Kafka: compressed records are not inspected unless the topic is compacted; an unknown codec gives
 //! `UNSUPPORTED_COMPRESSION_TYPE` instead of an unknown server error. See also `timestamps` and
 //! `transactional`.
@@ -45,6 +45,7 @@ use crate::{
 
 mod fix_header;
 mod old_versions;
+mod recompress;
 mod timestamps;
 mod transactional;
 mod validate;

@@ -12,7 +12,7 @@ use tracing::warn;
 
 use super::{
     super::Context,
-    BatchError, ValidatedBatch, fix_header, refuse,
+    BatchError, ValidatedBatch, fix_header, recompress, refuse,
     timestamps::{self, TimestampRange},
 };
 use crate::{
@@ -78,6 +78,11 @@ pub(super) async fn validate(
         })?;
     }
     check_times(context, &batch, topic, partition, now).await?;
+    if let Some(codec) = topic.config.compression
+        && batch.header().compression().is_ok_and(|sent| sent != codec)
+    {
+        batch = Box::pin(recompress::run(context, topic, batch, codec)).await?;
+    }
     if let Err(full) = context
         .broker
         .take_space(partition.id(), batch.bytes().len(), now.monotonic)
@@ -96,7 +101,7 @@ pub(super) async fn validate(
 fn check_in_sync(topic: &Topic, partition: &Partition) -> Result<(), BatchError> {
     let wanted = topic.config.min_insync_replicas;
     let in_sync = if wanted > 1 { partition.in_sync() } else { 1 };
-    if usize::try_from(wanted).is_ok_and(|wanted| wanted <= in_sync) {
+    if wanted <= in_sync {
         return Ok(());
     }
     let message = match topic.stored(partition.id().partition) {
