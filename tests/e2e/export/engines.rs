@@ -129,7 +129,7 @@ fn flights() -> (BTreeMap<i64, Vec<String>>, Vec<String>) {
 }
 
 #[test]
-#[ignore = "fetches Hive 3 and Spark 3, and takes half an hour: tests/long export_flights"]
+#[ignore = "fetches Hive 3 and Spark 3, up to 60 minutes: tests/long export_flights"]
 fn long_export_flights_are_found_once_and_in_their_hours() {
     let Some(cluster) = Cluster::start("long_export_flights_are_found_once_and_in_their_hours")
     else {
