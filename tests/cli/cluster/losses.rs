@@ -123,7 +123,8 @@ fn each_loss_shows_until_it_is_accepted_and_verify_names_it() {
 }
 
 #[test]
-fn a_loss_in_a_cluster_does_not_pass_for_compaction() {
+#[ignore = "further cases: tests/long further"]
+fn long_further_a_loss_in_a_cluster_does_not_pass_for_compaction() {
     each_loss_shows(Pipeline::start(&cluster_of_one(), "compact,delete"));
 }
 

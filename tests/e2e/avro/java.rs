@@ -82,7 +82,8 @@ fn without_coordinates(row: &Value) -> Value {
 }
 
 #[test]
-fn every_writer_type_read_as_other_types_equals_java() {
+#[ignore = "further cases: tests/long further"]
+fn long_further_every_writer_type_read_as_other_types_equals_java() {
     compare_reader_types(5);
 }
 

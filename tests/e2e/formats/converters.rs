@@ -69,7 +69,8 @@ fn loaded_row(send: impl Fn(&Governed)) -> Value {
 }
 
 #[test]
-fn every_logical_type_has_the_same_column_and_value_through_each_converter() {
+#[ignore = "further cases: tests/long further"]
+fn long_further_every_logical_type_has_the_same_column_and_value_through_each_converter() {
     let (mut java, _classes) = java_program("LogicalTypes");
     for converted in json_lines(&mut java).as_array().unwrap() {
         let text = |key: &str| converted[key].as_str().unwrap();

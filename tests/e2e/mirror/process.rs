@@ -424,7 +424,8 @@ fn appends_over_the_target_request_limit_are_split() {
 }
 
 #[test]
-fn a_topic_that_was_deleted_does_not_come_back_as_the_copy_of_its_copy() {
+#[ignore = "further cases: tests/long further"]
+fn long_further_a_topic_that_was_deleted_does_not_come_back_as_the_copy_of_its_copy() {
     let (one, other) = (OurBroker::start(), OurBroker::start());
     one.create_topic("events", 1, &[]);
     one.produce("events", 0, &events(0, 100, 10));

@@ -548,7 +548,8 @@ fn killed_and_paused_updates_apply_once() {
 }
 
 #[test]
-fn events_beyond_the_memory_take_several_passes() {
+#[ignore = "further cases: tests/long further"]
+fn long_further_events_beyond_the_memory_take_several_passes() {
     let mut table = fixture("");
     table.job.set("LOGFERRY__JOB__ENGINE__MEMORY", "64MiB");
     let text = "x".repeat(20_000);
