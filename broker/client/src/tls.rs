@@ -110,7 +110,7 @@ impl TlsFault {
             }
             Self::ClientCertificate => {
                 "set tls.certificate_file and tls.key_file to a certificate that the broker accepts; in a file \
-                 of properties, that is ssl.keystore.location"
+                 of properties, that is ssl.keystore.location; if one is set, the broker's log says why it was refused"
             }
             Self::NotTls => "use the address of the broker's TLS listener, or leave out tls",
             Self::Closed => {

@@ -107,13 +107,23 @@ impl<'a> Certificate<'a> {
 
     /// Returns true if Java lets the certificate sign others. Version 1 cannot say, so it may if it is trusted directly.
     pub(crate) fn may_issue(&self) -> bool {
-        let is_authority = self
-            .extension::<BasicConstraints>()
-            .is_some_and(|constraints| constraints.ca);
         let may_sign = self
             .extension::<KeyUsage>()
             .is_none_or(|usage| usage.key_cert_sign());
-        self.is_version_1 || (is_authority && may_sign)
+        self.is_version_1 || (self.is_authority() && may_sign)
+    }
+
+    /// Returns true if the key is meant to sign certificates, but no handshakes.
+    pub(crate) fn is_only_an_authority(&self) -> bool {
+        self.is_authority()
+            && self
+                .extension::<KeyUsage>()
+                .is_some_and(|usage| !usage.digital_signature())
+    }
+
+    fn is_authority(&self) -> bool {
+        self.extension::<BasicConstraints>()
+            .is_some_and(|constraints| constraints.ca)
     }
 }
 

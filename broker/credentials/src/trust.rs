@@ -33,8 +33,15 @@ static PROVIDER: LazyLock<CryptoProvider> = LazyLock::new(ring::default_provider
 pub struct TrustStore {
     /// Those that may sign others.
     authorities: Vec<TrustAnchor<'static>>,
-    /// All of them. Each vouches for the holder of its own key.
-    pinned: Vec<TrustAnchor<'static>>,
+    /// All of them. Each is trusted as a peer's own certificate.
+    pinned: Vec<PinnedCertificate>,
+}
+
+#[derive(Debug)]
+struct PinnedCertificate {
+    subject: Vec<u8>,
+    /// All of it counts, or the key's holder could give itself other hosts and dates.
+    signed: Vec<u8>,
 }
 
 impl TrustStore {
@@ -46,7 +53,10 @@ impl TrustStore {
         if parsed.may_issue() {
             self.authorities.push(anchor.to_owned());
         }
-        self.pinned.push(anchor.to_owned());
+        self.pinned.push(PinnedCertificate {
+            subject: parsed.subject.value().to_vec(),
+            signed: parsed.signed.value().to_vec(),
+        });
         Ok(())
     }
 
@@ -62,7 +72,7 @@ impl TrustStore {
         let subjects = self
             .pinned
             .iter()
-            .map(|anchor| DistinguishedName::in_sequence(&anchor.subject));
+            .map(|pinned| DistinguishedName::in_sequence(&pinned.subject));
         subjects.collect()
     }
 
@@ -88,9 +98,8 @@ impl TrustStore {
         now: UnixTime,
     ) -> Result<(), Refusal> {
         let peer = Certificate::parse(peer).map_err(Refusal::malformed)?;
-        let uses_common_name =
-            host_check == HostCheck::AlsoCommonName && matches!(host, ServerName::DnsName(_));
-        let adapted = Adapted::of(&peer, uses_common_name).map_err(Refusal::malformed)?;
+        let adapted = Adapted::of(&peer, host_check == HostCheck::AlsoCommonName)
+            .map_err(Refusal::malformed)?;
         self.verify(&peer, &adapted, chain, KeyUsage::server_auth(), now)?;
 
         let leaf = EndEntityCert::try_from(&adapted.certificate)
@@ -118,13 +127,16 @@ impl TrustStore {
         purpose: KeyUsage,
         now: UnixTime,
     ) -> Result<(), Refusal> {
-        // The handshake proves that the peer holds the key, so a copied subject and key are of no use to anybody else.
-        let is_pinned = self.pinned.iter().any(|anchor| {
-            *anchor.subject == *peer.subject.value()
-                && *anchor.subject_public_key_info == *peer.public_key.value()
-        });
-        if is_pinned {
+        if self
+            .pinned
+            .iter()
+            .any(|pinned| pinned.signed == peer.signed.value())
+        {
             return check_validity(peer, now);
+        }
+        if peer.is_only_an_authority() {
+            let cause = "belongs to an authority whose keyUsage lacks digitalSignature; issue a certificate with it";
+            return Err(Refusal::new(CertificateError::InvalidPurpose, peer, cause));
         }
 
         let algorithms = PROVIDER.signature_verification_algorithms.all.iter();
@@ -165,7 +177,7 @@ impl TrustStore {
         let is_stored = self
             .pinned
             .iter()
-            .any(|anchor| *anchor.subject == *peer.issuer.value());
+            .any(|pinned| pinned.subject == peer.issuer.value());
         let mut sent = chain.iter().filter_map(|one| Certificate::parse(one).ok());
         peer.issuer != peer.subject
             && (is_stored || sent.any(|one| one.subject == peer.issuer && !one.may_issue()))

@@ -369,7 +369,7 @@ pub enum FileFault {
     /// Certificate, key or authority cannot be used.
     #[error("it cannot be used for TLS")]
     Tls(#[source] tokio_rustls::rustls::Error),
-    /// The client CA certificates are unusable.
+    /// The client CA certificates are unusable. The broker reports that as [`Self::Tls`] instead.
     #[error("it cannot be used to verify clients: {0}")]
     ClientCa(String),
     /// A line is not a valid user entry.

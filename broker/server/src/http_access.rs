@@ -12,7 +12,7 @@ use crate::{
     access::acl::{AclSubject, Kind, Operation},
     config::security::SecurityProtocol,
     rate_limited::warn_rate_limited,
-    security::{AuthFailure, Principal, SaslSession, printable, users::Users},
+    security::{AuthFailure, Principal, SaslSession, users::Users},
     shared::Shared,
 };
 
@@ -117,8 +117,8 @@ impl HttpAccess {
         {
             return Ok(());
         }
-        let user = printable(user);
-        warn_rate_limited!(user, %peer, service = self.service, resource = topic, "request denied by the ACLs");
+        let user = principal.shown();
+        warn_rate_limited!(user = %format_args!("\"{user}\""), %peer, service = self.service, resource = topic, "request denied by the ACLs");
         Err(format!(
             "User:{user} lacks the right Write on Topic {topic}"
         ))

@@ -132,11 +132,11 @@ fn each_recipe_is_accepted_or_refused_with_its_cause() {
 
 #[test]
 fn an_acl_may_spell_a_subject_as_java_does_or_as_earlier_releases_did() {
-    const OF_JAVA: &str =
-        "User:1.2.840.113549.1.9.1=#160d61406578616d706c652e636f6d,CN=localhost,O=Example,C=US";
-    const RELEASED: &str = "User:EMAIL=a@example.com,CN=localhost,O=Example,C=US";
+    const OF_JAVA: &str = "User:1.2.840.113549.1.9.1=#160d61406578616d706c652e636f6d,CN=localhost,O=Example\\,Inc.,C=US";
+    const RELEASED: &str = "User:EMAIL=a@example.com,CN=localhost,O=Example\\,Inc.,C=US";
     let dir = tempfile::tempdir().unwrap();
-    let script = "ca; sign own /C=US/O=Example/CN=localhost/emailAddress=a@example.com ca $SAN";
+    let script =
+        "ca; sign own /C=US/O=Example,Inc./CN=localhost/emailAddress=a@example.com ca $SAN";
     let own = Recipe {
         script,
         ..*recipe("usual")
@@ -170,6 +170,12 @@ fn an_acl_may_spell_a_subject_as_java_does_or_as_earlier_releases_did() {
         let read = both.run(&broker.address, &["cat", topic]);
         assert_eq!(read.status.success(), denied.is_none(), "{topic}: {read:?}");
     }
+
+    // An operator copies the principal from a message.
+    ends(&both.run(&broker.address, &["acls", "list"]), 2, &[OF_JAVA]);
+    broker
+        .site
+        .logs_line(&["denied", OF_JAVA.trim_start_matches("User:")]);
 }
 
 /// Starts Kafka with one listener for each pair of ends, and returns their addresses too.

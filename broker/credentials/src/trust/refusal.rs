@@ -48,6 +48,11 @@ impl Refusal {
                 CertificateError::NotValidYet,
                 format!("or its chain is valid only from {start}"),
             )
+        } else if matches!(error, Found::InvalidCertValidity) {
+            (
+                CertificateError::Expired,
+                "or its chain ends before it begins".to_owned(),
+            )
         } else if matches!(error, Found::UnknownIssuer) && certificate.issuer == certificate.subject
         {
             (

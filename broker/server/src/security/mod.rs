@@ -48,6 +48,9 @@ use crate::{
 pub(crate) use failures::{AuthFailure, printable};
 pub(crate) use session::SaslSession;
 
+/// The characters of a principal that a message repeats. A subject with an e-mail address may have a few hundred.
+const MAX_SHOWN_CHARS: usize = 400;
+
 /// A connection's identity: Kafka's `User:NAME`. It holds at least one spelling of the name, and Kafka's comes first.
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) struct Principal(Arc<[String]>);
@@ -78,6 +81,19 @@ impl Principal {
     /// The name, without `User:`.
     pub(crate) fn name(&self) -> &str {
         self.0.first().map_or("", String::as_str)
+    }
+
+    /// Returns the name for a message, from which it can be copied into an ACL. Only control characters are escaped.
+    pub(crate) fn shown(&self) -> String {
+        let mut shown = String::new();
+        for character in self.name().chars().take(MAX_SHOWN_CHARS) {
+            if character.is_control() {
+                shown.extend(character.escape_debug());
+            } else {
+                shown.push(character);
+            }
+        }
+        shown
     }
 
     /// Returns every name under which an ACL, a quota or a setting may mean this user.

@@ -146,6 +146,16 @@ pub(super) const RECIPES: &[Recipe] = &[
     Recipe::refused("unknown-issuer", "ca; self other /CN=other; sign own /CN=own other $SAN", r#""CN=own" is issued by "CN=other""#),
     Recipe::refused("missing-intermediate", "ca; sign mid /CN=mid ca basicConstraints=CA:TRUE; sign own /CN=own mid $SAN", "no chain leads"),
     Recipe::refused("copied-subject", "self trust /CN=localhost; self own /CN=localhost", "the trusted key has not signed"),
+    Recipe::refused(
+        "pinned-key-with-another-host",
+        "ca; sign own /CN=own ca subjectAltName=DNS:other; cp own.pem trust.pem; self other /CN=other; sign own /CN=own other $SAN",
+        "no chain leads",
+    ),
+    Recipe::refused(
+        "only-an-authority",
+        r#"ca; sign own /CN=own ca "$SAN\nbasicConstraints=CA:TRUE\nkeyUsage=keyCertSign""#,
+        "lacks digitalSignature",
+    ),
     Recipe::refused("copied-issuer", "ca; self other /CN=ca; sign own /CN=localhost other ''", "the trusted key has not signed"),
     Recipe::refused(
         "leaf-as-issuer",

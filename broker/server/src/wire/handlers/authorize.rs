@@ -155,7 +155,7 @@ impl Context<'_> {
         }
         let (kind, name, code) = resource.parts();
         warn_rate_limited!(
-            user = printable(self.principal.name()), peer = %self.peer, ?operation, ?kind, resource = printable(name),
+            user = %format_args!("\"{}\"", self.principal.shown()), peer = %self.peer, ?operation, ?kind, resource = printable(name),
             "request denied by the ACLs"
         );
         Err(code)
@@ -170,7 +170,8 @@ impl Context<'_> {
         self.check(operation, resource).map_err(|code| {
             let (kind, name, _) = resource.parts();
             // A response may repeat the message for each partition, so the names are cut short.
-            let (user, name) = (printable(self.principal.name()), printable(name));
+            let user = self.principal.shown();
+            let name = printable(name);
             (
                 code,
                 format!("User:{user} lacks the right {operation:?} on {kind:?} {name}"),
