@@ -133,10 +133,11 @@ impl SettingSources<'_> {
         let name = chosen.as_deref().unwrap_or("default");
         let profiles = Profiles::read(self);
         let of_hadoop = self.hadoop_identity();
+        let profile_counts = chosen.is_some() || matches!(of_hadoop, Ok(None));
 
-        // The profile gives the address, wherever the keys come from. Hadoop's keys belong to Hadoop's address.
+        // The profile gives the address, even if the keys come from the environment.
         if let Ok(profiles) = &profiles
-            && (chosen.is_some() || self.hadoop(&["access.key"]).is_none())
+            && profile_counts
         {
             self.adopt_address(profiles, name);
         }
@@ -151,10 +152,7 @@ impl SettingSources<'_> {
                 return self.of_profile(profiles, name, 0);
             }
         }
-        let usable = profiles
-            .as_ref()
-            .ok()
-            .filter(|_| chosen.is_some() || matches!(of_hadoop, Ok(None)));
+        let usable = profiles.as_ref().ok().filter(|_| profile_counts);
         let has = |key| usable.is_some_and(|profiles| profiles.get(name, key).is_some());
         let assumes_role = has("role_arn") && !has("web_identity_token_file");
         if let Some(role) = self
