@@ -268,9 +268,9 @@ impl Reassign {
                 "{replicas} cannot lie on the {brokers} of --to; name more brokers, or set --replication-factor"
             ));
         }
-        if factor < min_isr {
+        if factor < min_isr.min(now.brokers.len()) {
             return Err(format!(
-                "with {replicas}, the topic would refuse acks=all; lower its min.insync.replicas of {min_isr} first"
+                "with {replicas}, the topic could not meet its min.insync.replicas of {min_isr}; lower that first"
             ));
         }
         let (mut free, mut brokers) = (self.to.clone(), Vec::new());

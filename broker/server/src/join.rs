@@ -190,7 +190,12 @@ fn recovered_record(topic: &TopicName, topic_id: Uuid, copies: Option<&CopiesFil
     }
     let settings = match topic.as_str() {
         CONSUMER_OFFSETS | TRANSACTION_STATE => state_topic_settings(),
-        _ => unlimited_retention(),
+        _ => {
+            // The cluster's default, which a rebuild restores, may be compaction.
+            let mut settings = unlimited_retention();
+            drop(settings.set("cleanup.policy", "delete"));
+            settings
+        }
     };
     let origin = TopicOrigin {
         is_unknown: copies.is_none(),

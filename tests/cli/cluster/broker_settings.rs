@@ -5,9 +5,9 @@ use std::path::Path;
 use std::process::Command;
 
 use serde_json::json;
-use test_support::{Kafka, KafkaOptions, compile_java_strictly, java};
+use test_support::{Kafka, KafkaOptions, Process, compile_java_strictly, java, kafka, releases};
 
-use super::{Site, printed, start};
+use super::{PATIENCE, Site, new_cluster, printed, start};
 use crate::write;
 
 const SOURCE: &str = concat!(
@@ -197,4 +197,45 @@ fn long_broker_settings_compress_a_log_as_well_as_kafka() {
         lines.len()
     );
     assert!(ours * 10 <= of_kafka * 12);
+}
+
+#[test]
+#[ignore = "builds an earlier release once: tests/long broker_settings"]
+fn long_broker_settings_wait_for_the_end_of_a_rolling_upgrade() {
+    let site = Site::new(2);
+    let cluster = new_cluster();
+    let files = [1, 2].map(|id| site.file(id, &cluster));
+    let _upgraded = start(&files[0]);
+    let mut earlier = Command::new(releases::binary(releases::V0_10).unwrap());
+    earlier.args(["broker", "--config", &files[1]]);
+    let mut earlier = Process::start("earlier", &earlier, &site.path("earlier.log")).unwrap();
+    site.wait_for(|| {
+        site.run("topics create both --replication-factor 2")
+            .status
+            .success()
+    });
+
+    let alter = || {
+        let mut tool = kafka().tool_command("kafka.admin.ConfigCommand");
+        tool.args([
+            "--bootstrap-server",
+            &site.brokers[0],
+            "--entity-type",
+            "brokers",
+            "--entity-name",
+            "1",
+        ]);
+        tool.args(["--alter", "--add-config", "log.retention.ms=5000"])
+            .output()
+            .unwrap()
+    };
+    let refused = format!("{:?}", alter());
+    assert!(
+        refused.contains("broker 2 runs a release before 0.11.0"),
+        "{refused}"
+    );
+
+    earlier.terminate(PATIENCE).unwrap();
+    let _upgraded_too = start(&files[1]);
+    site.wait_for(|| alter().status.success());
 }

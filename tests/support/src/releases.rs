@@ -10,6 +10,8 @@ use crate::{Scratch, cache};
 
 /// The commit of release 0.9.0.
 pub const V0_9: &str = "82090976cb2d5554d792eda0aad35d24839fcf98";
+/// The commit of release 0.10.0.
+pub const V0_10: &str = "11058ff0858750dcbde8a584f344249db5716e6b";
 
 /// Returns the `logferry` of a commit. The first call builds it.
 ///

@@ -208,7 +208,7 @@ impl Topics {
         record: TopicRecord,
         found: &mut HashMap<TopicPartition, PartitionLog>,
     ) -> Topic {
-        let config = self.config_of(&name, &record.configs);
+        let config = self.config_of(&name, &record.configs, record.mirror.as_ref());
         let open = |(partition, &leader_epoch): (i32, &i32)| {
             let id = TopicPartition {
                 topic: name.clone(),
@@ -413,7 +413,7 @@ impl Topics {
         let _changing = self.changing.lock();
         self.check_create(name, partitions)?;
         self.check_id(topic_id)?;
-        let config = self.config_of(name, &overrides);
+        let config = self.config_of(name, &overrides, mirror.as_ref());
         let partitions = self.make_partitions(name, topic_id, &config, 0..partitions)?;
         let topic = Topic {
             name: name.clone(),
@@ -494,11 +494,16 @@ impl Topics {
         let old = self.get(name.as_str()).ok_or(ChangeError::Unknown)?;
         let mut topic = Topic::clone(&old);
         edit(&mut topic)?;
+        topic.config = self.config_of(name, &topic.overrides, topic.mirror.as_ref());
         self.store()
             .and_then(|store| store.update_topic(&topic.name, &topic.record()))
             .map_err(ChangeError::from)?;
         let done = before_it_shows(&topic)?;
-        self.publish(topic);
+        if topic.config.log == old.config.log {
+            self.publish(topic);
+        } else {
+            self.publish_configured(topic);
+        }
         Ok(done)
     }
 

@@ -63,6 +63,19 @@ impl DynamicSettings {
         self.in_effect(broker, name)?.parse().ok()
     }
 
+    /// Iterates over the values that a setting has in any scope.
+    pub(crate) fn all_values(&self, name: &str) -> impl Iterator<Item = &String> {
+        let scopes = self.brokers.values().chain([&self.cluster]);
+        scopes.filter_map(move |values| values.get(name))
+    }
+
+    /// Keeps the settings for whose name and value `is_kept` holds.
+    pub(crate) fn retain(&mut self, is_kept: impl Fn(&str, &str) -> bool) {
+        for values in self.brokers.values_mut().chain([&mut self.cluster]) {
+            values.retain(|name, value| is_kept(name, value));
+        }
+    }
+
     pub(crate) fn replace(&mut self, scope: SettingScope, values: SettingValues) {
         match scope {
             SettingScope::Cluster => self.cluster = values,

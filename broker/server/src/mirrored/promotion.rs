@@ -110,7 +110,6 @@ fn release(mirrors: &Mirrors, name: &TopicName) -> Result<(), MirrorError> {
         for name in MIRROR_CONTROLS {
             topic.overrides.remove(name);
         }
-        topic.config = mirrors.topics.config_of(&topic.name, &topic.overrides);
         for (index, slot) in topic.partitions.iter().enumerate() {
             let epoch = slot.as_ref().map(|partition| partition.leader_epoch());
             if let (Some(epoch), Some(stored)) = (epoch, topic.leader_epochs.get_mut(index)) {

@@ -34,7 +34,7 @@ pub(super) fn overrides(
         let name = inherited.unwrap_or(sent);
         if inherited
             .and_then(key)
-            .is_some_and(|key| !overrides_default(name, value, &defaults.value(key)))
+            .is_some_and(|key| !defaults.must_override(key, value))
         {
             continue;
         }
@@ -95,7 +95,7 @@ impl InheritedRetention {
         let inherited = ["retention.ms", "retention.bytes"]
             .into_iter()
             .filter(|name| sent.iter().all(|(own, _)| own != name))
-            .filter_map(|name| Some((name, defaults.value(key(name)?))));
+            .filter_map(|name| Some((name, key(name)?.default(&defaults.config))));
         Self(inherited.collect())
     }
 
@@ -136,6 +136,7 @@ pub(super) fn ignores_source_start(settings: &Overrides) -> bool {
 
 /// Returns all settings of a topic, and its source if it is a copy.
 pub(super) fn describe(topic: &Topic, defaults: &TopicDefaults) -> Vec<TopicSetting> {
+    let defaults = defaults.for_topic(topic.name.as_str(), topic.mirror.as_ref());
     let stored = KEYS.iter().map(|key| {
         let own = topic.overrides.get(key.name);
         TopicSetting {

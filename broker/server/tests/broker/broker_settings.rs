@@ -2,8 +2,13 @@
 
 use std::sync::Arc;
 
+use broker_protocol::{TopicId, topic_settings::INHERITED_PREFIX};
+use broker_server::MirroredTopic;
+
 use crate::configs::{BROKER, Change, DELETE, SET, alter, changes, setting};
 use crate::support::{TestBroker, Wire, batch, name};
+
+const WEEK: &str = "604800000";
 
 async fn change(wire: &mut Wire, broker: &str, of_it: &[Change<'_>]) -> (&'static str, String) {
     alter(wire, vec![changes(BROKER, broker, of_it)], false)
@@ -94,10 +99,7 @@ async fn a_change_with_one_bad_setting_is_refused_whole() {
 
     let only_checked = vec![changes(BROKER, "", &[("log.retention.ms", SET, Some("7"))])];
     assert_eq!(alter(&mut wire, only_checked, true).await[0].0, "NONE");
-    assert_eq!(
-        setting(&mut wire, "orders", "retention.ms").await.0,
-        "604800000"
-    );
+    assert_eq!(setting(&mut wire, "orders", "retention.ms").await.0, WEEK);
 }
 
 #[tokio::test]
@@ -118,4 +120,44 @@ async fn the_stored_sample_opens() {
         setting(&mut wire, "orders", "max.message.bytes").await.0,
         "2000"
     );
+}
+
+#[tokio::test]
+async fn a_default_never_makes_a_copy_keep_less_than_its_source() {
+    let broker = TestBroker::start().await;
+    let mut wire = broker.connect().await;
+    let inherited =
+        |name: &str, value: &str| (format!("{INHERITED_PREFIX}{name}"), value.to_owned());
+    let copy = MirroredTopic {
+        name: "copy".parse().unwrap(),
+        topic_id: TopicId(uuid::Uuid::from_u128(7)),
+        cluster_id: "source".to_owned(),
+        partitions: 1,
+        settings: Some(vec![
+            inherited("retention.ms", WEEK),
+            inherited("cleanup.policy", "delete"),
+        ]),
+    };
+    broker.mirror.follow(copy.clone()).await.unwrap();
+
+    change(&mut wire, "", &[("log.retention.ms", SET, Some("-1"))]).await;
+    assert_eq!(setting(&mut wire, "copy", "retention.ms").await.0, "-1");
+    change(
+        &mut wire,
+        "",
+        &[
+            ("log.retention.ms", SET, Some("1")),
+            ("log.cleanup.policy", SET, Some("compact")),
+        ],
+    )
+    .await;
+    assert_eq!(setting(&mut wire, "copy", "retention.ms").await.0, WEEK);
+    assert_eq!(
+        setting(&mut wire, "copy", "cleanup.policy").await.0,
+        "delete"
+    );
+
+    // The mirror's next request makes them the topic's own, so that they outlast a promotion.
+    broker.mirror.follow(copy).await.unwrap();
+    assert_eq!(setting(&mut wire, "copy", "retention.ms").await.1, 1);
 }

@@ -186,6 +186,7 @@ impl SessionKeeper<'_> {
             intact_since: record.intact_since,
             leaving: member.leaving.is_cancelled(),
             directory: record.identity(),
+            reads_broker_settings: true,
             faults: member.faults.borrow().clone(),
         };
         BrokerNode::new(self.endpoints, member.settings.rack.clone(), presence)

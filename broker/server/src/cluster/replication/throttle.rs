@@ -52,22 +52,25 @@ impl Throttles {
         for (_, topic) in view.live_topics() {
             for (index, stored) in (0..).zip(&topic.states) {
                 if let Some(stored) = stored {
-                    throttles.add(PartitionFacts {
-                        settings: &topic.overrides,
-                        index,
-                        state: &stored.state,
-                    });
+                    throttles.add(
+                        |broker| view.brokers.contains_key(&broker),
+                        PartitionFacts {
+                            settings: &topic.overrides,
+                            index,
+                            state: &stored.state,
+                        },
+                    );
                 }
             }
         }
         throttles
     }
 
-    fn add(&mut self, partition: PartitionFacts<'_>) {
+    fn add(&mut self, is_running: impl Fn(BrokerId) -> bool, partition: PartitionFacts<'_>) {
         let Some(leader) = partition.state.leader else {
             return;
         };
-        for follower in partition.lagging() {
+        for follower in partition.lagging().filter(|broker| is_running(*broker)) {
             if partition.lists(LEADER_REPLICAS, leader) {
                 self.followers_by_leader
                     .entry(leader)
@@ -162,7 +165,7 @@ mod tests {
             state: &state,
         };
         let mut throttles = Throttles::default();
-        throttles.add(listed);
+        throttles.add(|_| true, listed);
         assert_eq!(
             [2, 3, 4].map(|follower| throttles.rate(&settings, listed, follower)),
             [None, Some(500), Some(100)]

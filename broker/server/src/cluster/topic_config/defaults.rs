@@ -2,10 +2,14 @@
 
 use std::sync::Arc;
 
+use broker_client::description::overrides_default;
+use broker_protocol::topic_settings::RESTORE_SOURCE_PREFIX;
+
 use super::{ConfigKey, MIN_ISR, Overrides, TopicConfig, UNCLEAN_ELECTION, is_internal, key};
+use crate::cluster::file_store::MirrorOf;
 use crate::config::{
     BrokerConfig,
-    dynamic::{DynamicSettings, RATES, SettingScope, SettingValues},
+    dynamic::{DynamicSettings, RATES, SettingValues},
 };
 
 /// The settings of topics that have a default among a broker's settings, each with Kafka's name for that.
@@ -74,20 +78,40 @@ pub(crate) struct TopicDefaults {
 }
 
 impl TopicDefaults {
-    /// Returns the defaults that count for a topic. A coordinator's topic takes only those about replicas, because a limit that
-    /// is meant for other topics could lose its state.
-    pub(crate) fn for_topic(&self, topic: &str) -> Self {
-        if !is_internal(topic) {
+    /// Returns the defaults that count for a topic, which is a copy if it has a `mirror`.
+    ///
+    /// A coordinator's topic takes only those about replicas, because a limit that is meant for other topics could lose its
+    /// state. A copy takes a longer retention too, but nothing by which it would keep less than its source.
+    pub(crate) fn for_topic(&self, topic: &str, mirror: Option<&MirrorOf>) -> Self {
+        let is_copy =
+            mirror.is_some_and(|source| !source.cluster_id.starts_with(RESTORE_SOURCE_PREFIX));
+        if self.dynamic.is_empty() || !(is_copy || is_internal(topic)) {
             return self.clone();
         }
-        let mut values = self.dynamic.values(SettingScope::Cluster);
-        values.retain(|name, _| CLUSTER_WIDE.contains(&name.as_str()));
-        let mut dynamic = DynamicSettings::default();
-        dynamic.replace(SettingScope::Cluster, values);
+
+        let suits_copy = |name: &str, value: &str| {
+            topic_key(name)
+                .is_some_and(|key| !overrides_default(key.name, &key.default(&self.config), value))
+        };
+        let mut dynamic = DynamicSettings::clone(&self.dynamic);
+        dynamic.retain(|name, value| {
+            CLUSTER_WIDE.contains(&name) || (is_copy && suits_copy(name, value))
+        });
         Self {
             config: Arc::clone(&self.config),
             dynamic: Arc::new(dynamic),
         }
+    }
+
+    /// Returns true if a copy needs this value as its own, because some broker has another default or could return to one.
+    pub(crate) fn must_override(&self, key: &ConfigKey, value: &str) -> bool {
+        let of_file = key.default(&self.config);
+        let dynamic = broker_name(key.name)
+            .into_iter()
+            .flat_map(|name| self.dynamic.all_values(name));
+        dynamic
+            .chain([&of_file])
+            .any(|default| overrides_default(key.name, value, default))
     }
 
     fn dynamic_value(&self, topic_setting: &str) -> Option<&str> {
@@ -102,14 +126,10 @@ impl TopicDefaults {
     }
 
     /// Returns a topic's settings ready for use. `replicas` is its smallest number of replicas.
-    pub(crate) fn apply(&self, topic: &str, own: &Overrides, replicas: usize) -> TopicConfig {
-        let defaults = self.for_topic(topic);
+    pub(crate) fn apply(&self, own: &Overrides, replicas: usize) -> TopicConfig {
         let mut all = own.clone();
         for (name, _) in BROKER_NAMES {
-            if let Some(value) = defaults
-                .dynamic_value(name)
-                .filter(|_| own.get(name).is_none())
-            {
+            if let Some(value) = self.dynamic_value(name).filter(|_| own.get(name).is_none()) {
                 // The value was checked when it was stored.
                 drop(all.set(name, value));
             }
@@ -143,8 +163,9 @@ pub(crate) fn checked_values(
                 .to_string()
         } else {
             return Err(format!(
-                "{} cannot be changed while the broker runs; only the defaults of topics, such as log.retention.ms, and \
-                 the throttles can. For other settings, change the configuration file and restart the broker",
+                "{} cannot be changed while the broker runs. That is possible for the throttles, and for the defaults of \
+                 a topic's settings under their main names, such as log.retention.ms. For other settings, change the \
+                 configuration file and restart the broker",
                 name.escape_debug()
             ));
         };
@@ -157,6 +178,7 @@ pub(crate) fn checked_values(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::config::dynamic::SettingScope;
 
     fn defaults(scopes: &[(SettingScope, &str, &str)]) -> TopicDefaults {
         let mut dynamic = DynamicSettings::default();
@@ -184,13 +206,14 @@ mod tests {
         ]);
         let own = Overrides::of([("max.message.bytes", Some("3"))]).unwrap();
 
-        let log = defaults.apply("orders", &own, 1).log;
+        let log = defaults.apply(&own, 1).log;
         assert_eq!(
             (log.retention_ms, log.retention_bytes, log.max_batch_bytes),
             (Some(1), Some(2), 3)
         );
         let of_groups = defaults
-            .apply("__consumer_offsets", &Overrides::default(), 1)
+            .for_topic("__consumer_offsets", None)
+            .apply(&Overrides::default(), 1)
             .log;
         assert!(of_groups.max_batch_bytes > 1_000_000);
     }
@@ -198,8 +221,7 @@ mod tests {
     #[test]
     fn a_default_asks_for_no_more_replicas_than_a_topic_has() {
         let defaults = defaults(&[(SettingScope::Cluster, MIN_ISR, "2")]);
-        let wanted =
-            |own: &Overrides, replicas| defaults.apply("orders", own, replicas).min_insync_replicas;
+        let wanted = |own: &Overrides, replicas| defaults.apply(own, replicas).min_insync_replicas;
         assert_eq!(
             [1, 2, 3].map(|replicas| wanted(&Overrides::default(), replicas)),
             [1, 2, 2]

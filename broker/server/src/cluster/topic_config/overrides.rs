@@ -23,8 +23,8 @@ const SAFE_MIN_ISR: usize = 2;
 )]
 pub(crate) struct Overrides {
     values: BTreeMap<String, String>,
-    /// True if `min.insync.replicas` is not set, and is [`SAFE_MIN_ISR`] unless the cluster has another default. The map has
-    /// that number like a setting, so that brokers before 0.11.0 keep to it.
+    /// True if `min.insync.replicas` is not set, and is [`SAFE_MIN_ISR`] unless the cluster has another default. It is
+    /// serialized as a setting with that number, so that brokers before 0.11.0 keep to it.
     pub(crate) has_safe_min_isr: bool,
 }
 
@@ -85,14 +85,14 @@ impl Overrides {
         }
     }
 
-    /// Returns the `min.insync.replicas` in effect. The cluster's default never asks for more than the topic's `replicas`.
+    /// Returns the `min.insync.replicas` in effect. A default never asks for more than the topic's `replicas`.
     pub(crate) fn min_isr(&self, dynamic: &DynamicSettings, replicas: usize) -> usize {
         let number = |text: &str| text.trim().parse::<usize>().ok();
         let of_cluster = dynamic.get(SettingScope::Cluster, MIN_ISR).and_then(number);
+        let default = of_cluster.unwrap_or_else(|| self.built_in_min_isr());
         self.get(MIN_ISR)
             .and_then(number)
-            .or_else(|| Some(of_cluster?.min(replicas.max(1))))
-            .unwrap_or_else(|| self.built_in_min_isr())
+            .unwrap_or_else(|| default.min(replicas.max(1)))
     }
 
     /// Returns true if there are no overrides.

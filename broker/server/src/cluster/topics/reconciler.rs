@@ -228,10 +228,11 @@ impl Reconciler<'_> {
         if is_whole && old_view.is_some_and(|old| Arc::ptr_eq(old, view)) {
             return;
         }
-        let config =
-            self.topics
-                .defaults()
-                .apply(name.as_str(), &view.overrides, view.least_replicas());
+        let config = self
+            .topics
+            .defaults()
+            .for_topic(name.as_str(), view.origin.mirror.as_ref())
+            .apply(&view.overrides, view.least_replicas());
         let same_settings = old_view.is_some_and(|old| old.origin == view.origin)
             && old.as_ref().is_some_and(|old| old.config == config);
         let terms = terms(view);

@@ -7,7 +7,10 @@ use tracing::{info, warn};
 
 use super::{Topic, Topics};
 use crate::{
-    cluster::topic_config::{Overrides, TopicConfig, TopicDefaults},
+    cluster::{
+        file_store::MirrorOf,
+        topic_config::{Overrides, TopicConfig, TopicDefaults},
+    },
     config::dynamic::DynamicSettings,
     error::change::ChangeError,
 };
@@ -21,8 +24,15 @@ impl Topics {
     }
 
     /// Returns the settings of a single broker's topic ready for use.
-    pub(crate) fn config_of(&self, name: &TopicName, overrides: &Overrides) -> TopicConfig {
-        self.defaults().apply(name.as_str(), overrides, 1)
+    pub(super) fn config_of(
+        &self,
+        name: &TopicName,
+        overrides: &Overrides,
+        mirror: Option<&MirrorOf>,
+    ) -> TopicConfig {
+        self.defaults()
+            .for_topic(name.as_str(), mirror)
+            .apply(overrides, 1)
     }
 
     /// Gives a single broker's topics the defaults among these settings. A member's topics get them with each view.
@@ -35,7 +45,7 @@ impl Topics {
 
         for old in self.all() {
             self.publish_configured(Topic {
-                config: self.config_of(&old.name, &old.overrides),
+                config: self.config_of(&old.name, &old.overrides, old.mirror.as_ref()),
                 ..Topic::clone(&old)
             });
         }
@@ -59,7 +69,7 @@ impl Topics {
             return Ok(());
         }
         let topic = Topic {
-            config: self.config_of(name, &overrides),
+            config: self.config_of(name, &overrides, old.mirror.as_ref()),
             overrides,
             ..Topic::clone(&old)
         };
@@ -69,7 +79,7 @@ impl Topics {
         Ok(())
     }
 
-    fn publish_configured(&self, topic: Topic) {
+    pub(super) fn publish_configured(&self, topic: Topic) {
         let topic = self.publish(topic);
         for partition in topic.partitions.iter().flatten() {
             let set = partition.with_log(|log| {

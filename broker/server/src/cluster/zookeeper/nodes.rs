@@ -115,6 +115,9 @@ pub(crate) struct RegistrationExtras {
     pub(crate) directory: String,
     #[serde(default, skip_serializing_if = "BrokerFaults::is_empty")]
     pub(crate) faults: BrokerFaults,
+    /// False for releases before 0.11.0, which cannot read the node of the ACLs once it has settings of brokers.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) reads_broker_settings: bool,
 }
 
 /// The faults of a running broker that need an operator.

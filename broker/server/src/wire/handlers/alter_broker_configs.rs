@@ -35,6 +35,15 @@ pub(super) async fn change(
     let scope = scope_of(&target.name)?;
     let config = Arc::clone(&context.broker.config);
     let validate_only = target.validate_only;
+    let old_broker = context.broker.member.as_ref().and_then(|member| {
+        let view = member.view();
+        let (id, _) = view
+            .brokers
+            .iter()
+            .find(|(_, broker)| !broker.node.logferry.reads_broker_settings)?;
+        Some(*id)
+    });
+
     let edit = move |document: &mut AccessDocument| {
         let edited = edit(document.broker_settings.values(scope))?;
         if let Some(name) = CLUSTER_WIDE
@@ -49,15 +58,22 @@ pub(super) async fn change(
 
         let checked = checked_values(&config, edited)
             .map_err(|message| (ErrorCode::InvalidRequest, message))?;
-        if !validate_only {
-            Arc::make_mut(&mut document.broker_settings).replace(scope, checked);
+        if let Some(id) = old_broker.filter(|_| !checked.is_empty()) {
+            let message = format!(
+                "broker {id} runs a release before 0.11.0, which cannot read these settings; upgrade it first"
+            );
+            return Err((ErrorCode::InvalidRequest, message));
         }
-        Ok(())
+
+        if !validate_only {
+            Arc::make_mut(&mut document.broker_settings).replace(scope, checked.clone());
+        }
+        Ok(checked)
     };
-    context.change_rules(edit).await??;
+    let values = context.change_rules(edit).await??;
 
     if !validate_only {
-        tracing::info!(principal = ?context.principal.to_string(), ?scope, "settings of brokers changed");
+        tracing::info!(principal = ?context.principal.to_string(), ?scope, ?values, "settings of brokers changed");
     }
     Ok(())
 }

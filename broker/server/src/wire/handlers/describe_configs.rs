@@ -115,7 +115,11 @@ fn describe(
             let topic = context.topic(name, Operation::DescribeConfigs);
             let topic = topic.map_err(|code| (code, "no such topic".to_owned()))?;
             let values = topic_values(
-                context.broker.topics.defaults().for_topic(name),
+                context
+                    .broker
+                    .topics
+                    .defaults()
+                    .for_topic(name, topic.mirror.as_ref()),
                 &topic.overrides,
             );
             let values = values.chain(topic.mirror.as_ref().map(mirror_value));

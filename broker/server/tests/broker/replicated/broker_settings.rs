@@ -34,6 +34,16 @@ async fn two_replicas_in_sync_are_a_default_that_replacing_the_settings_keeps() 
         );
         assert_eq!(setting(&mut wire, ORDERS, MIN_ISR).await, default);
     }
+
+    // The default yields to a move to fewer replicas.
+    cluster
+        .client()
+        .await
+        .reassign(&orders(), &[(0, Some(vec![1]))])
+        .await
+        .unwrap();
+    cluster.settles(1, &[1]).await;
+    cluster.commit(1, batch(&["a"])).await;
 }
 
 #[tokio::test]

@@ -125,4 +125,9 @@ async fn members_rebuild_a_lost_zookeeper_and_the_longest_log_leads() {
         .topic_config(&orders(), "retention.ms")
         .await;
     assert_eq!(retention.unwrap().as_deref(), Some("-1"));
+
+    // No default of the cluster may compact the topic before its settings are back.
+    let policy =
+        crate::configs::setting(&mut cluster.wire(1).await, ORDERS, "cleanup.policy").await;
+    assert_eq!(policy, ("delete".to_owned(), 1, vec![1, 5]));
 }
