@@ -35,6 +35,7 @@ mod produce;
 mod prune;
 mod quotas;
 mod ranges;
+mod record_json;
 mod registry;
 mod restore;
 mod retry;

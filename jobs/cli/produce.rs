@@ -8,6 +8,7 @@ mod input;
 mod lines;
 mod once;
 mod record;
+mod replay;
 mod rules;
 mod sender;
 mod time;
@@ -58,7 +59,7 @@ pub(super) struct Produce {
     #[arg(long, value_name = "NAME", requires = "file", conflicts_with_all = ["transactional", "audit"], value_parser = clap::builder::NonEmptyStringValueParser::new())]
     once: Option<String>,
     /// `lines`: any text. `json`: every line must be a JSON object; blank lines are skipped. `csv`: a table with a
-    /// header, whose rows become JSON objects.
+    /// header, whose rows become JSON objects. `records`: the lines of `logferry cat --output json`, with keys, headers and times.
     #[arg(long, default_value = "lines")]
     format: InputFormat,
     /// With `json` and `csv`: the field or path whose value is the record's key. Same keys go to the same partition.
@@ -86,6 +87,9 @@ pub(super) struct Produce {
     /// Send everything to this partition.
     #[arg(long, short)]
     partition: Option<i32>,
+    /// With `records`: send each record to the partition that its line names. Default: the key decides.
+    #[arg(long, conflicts_with = "partition")]
+    keep_partitions: bool,
     /// Codec of the batches: none, gzip, snappy, lz4 or zstd.
     #[arg(long, default_value = "none")]
     compression: Compression,
@@ -113,6 +117,7 @@ enum InputFormat {
     Lines,
     Json,
     Csv,
+    Records,
 }
 
 impl Produce {
@@ -136,14 +141,22 @@ impl Produce {
             ));
         }
 
-        // All of these are read as JSON objects, so the checks below must treat them as JSON.
-        if is_csv || input.is_parquet || self.schemas.schema.is_some() {
-            self.format = InputFormat::Json;
-        }
         if self.schemas.schema.is_none() && self.schemas.source.is_given() {
             return Err(Failure::usage(
                 "--registry, --framing and --type need --schema",
             ));
+        }
+
+        if self.format == InputFormat::Records {
+            return self.check_replay(&input).map(|()| input);
+        }
+        if self.keep_partitions {
+            return Err(Failure::usage("--keep-partitions needs --format records"));
+        }
+
+        // All of these are read as JSON objects, so the checks below must treat them as JSON.
+        if is_csv || input.is_parquet || self.schemas.schema.is_some() {
+            self.format = InputFormat::Json;
         }
         if self.format == InputFormat::Lines && (self.key.is_some() || self.timestamp.is_some()) {
             return Err(
@@ -158,6 +171,23 @@ impl Produce {
             input.read_as_csv(&self.csv).await?;
         }
         Ok(input)
+    }
+
+    fn check_replay(&self, input: &Lines) -> Result<(), Failure> {
+        if input.is_parquet {
+            return Err(
+                Failure::usage("the input is Parquet").try_this("leave out --format records")
+            );
+        }
+        let picks_parts =
+            self.key.is_some() || self.key_separator.is_some() || self.timestamp.is_some();
+        if picks_parts {
+            return Err(Failure::usage(
+                "with --format records, each line has its own key and timestamp",
+            )
+            .try_this("leave out --key, --key-separator and --timestamp"));
+        }
+        Ok(())
     }
 
     pub(super) async fn run(mut self) -> Outcome {

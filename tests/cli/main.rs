@@ -12,6 +12,7 @@ mod config;
 mod operator;
 mod output;
 mod produce;
+mod replay;
 #[path = "../e2e/rng.rs"]
 #[expect(dead_code, reason = "these tests use a part of it")]
 mod rng;

@@ -6,6 +6,7 @@ use clap::ValueEnum;
 use loader_pipeline::decode::json::is_json;
 use serde_json::value::RawValue;
 
+use crate::cli::record_json::{RAW_VALUE, VALUE_SPACED, is_ambiguous, push_compact, spaced};
 use crate::text::is_visible;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -74,7 +75,7 @@ pub(super) fn json_line(
     line.extend_from_slice(b"],\"value\":");
     match (decoded, record.value) {
         (Some(decoded), _) => push_decoded(decoded, &mut line)?,
-        (None, Some(json)) if is_json(json) => push_compact(json, &mut line),
+        (None, Some(json)) if is_json(json) => push_json_value(json, &mut line)?,
         (None, value) => push_text(value, &mut line)?,
     }
     line.push(b'}');
@@ -85,18 +86,22 @@ fn push_decoded(json: &str, line: &mut Vec<u8>) -> serde_json::Result<()> {
     serde_json::to_writer(line, serde_json::from_str::<&RawValue>(json)?)
 }
 
-/// Appends valid JSON without the whitespace between its tokens. Numbers and repeated keys stay as they are written.
-fn push_compact(json: &[u8], line: &mut Vec<u8>) {
-    if memchr::memchr3(b' ', b'\n', b'\r', json).is_none() && memchr::memchr(b'\t', json).is_none()
-    {
-        return line.extend_from_slice(json);
+/// Appends a value that is JSON, and the field that `produce` needs to restore its exact bytes.
+fn push_json_value(json: &[u8], line: &mut Vec<u8>) -> serde_json::Result<()> {
+    let start = line.len();
+    push_compact(json, line);
+    let compact = line.get(start..).unwrap_or_default();
+
+    let is_plain = !is_ambiguous(compact);
+    if is_plain && compact.len() == json.len() {
+        return Ok(());
     }
-    let (mut is_in_string, mut is_escaped) = (false, false);
-    line.extend(json.iter().filter(|byte| {
-        is_in_string ^= **byte == b'"' && !is_escaped;
-        is_escaped = **byte == b'\\' && !is_escaped;
-        is_in_string || !byte.is_ascii_whitespace()
-    }));
+    if is_plain && spaced(compact) == json {
+        line.extend_from_slice(format!(",\"{VALUE_SPACED}\":true").as_bytes());
+        return Ok(());
+    }
+    line.extend_from_slice(format!(",\"{RAW_VALUE}\":").as_bytes());
+    push_text(Some(json), line)
 }
 
 fn push_text(bytes: Option<&[u8]>, line: &mut Vec<u8>) -> serde_json::Result<()> {

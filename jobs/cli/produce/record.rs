@@ -8,11 +8,16 @@ use serde::de::IgnoredAny;
 use serde_json::{Map, Value};
 
 use super::input::{BadLine, json_object};
+use super::replay::PrintedRecord;
 use super::time::time_ms;
 use super::{Encoder, InputFormat, Produce};
 
 impl Produce {
     pub(super) fn record(&self, topic: &TopicName, line: Bytes) -> Result<ProducerRecord, BadLine> {
+        if self.format == InputFormat::Records {
+            return self.replayed_record(topic, &line);
+        }
+
         let separator = self.key_separator.as_ref();
         let (key, value) = match separator.and_then(|separator| separator.split(&line)) {
             Some((key, value)) => (Some(line.slice_ref(key)), line.slice_ref(value)),
@@ -39,6 +44,24 @@ impl Produce {
         let is_object = || value.trim_ascii().starts_with(b"{") && json::is_json(value);
         if needs_fields || (self.encoder.is_none() && !is_object()) {
             self.set_key_and_time(&mut record, &json_object(value)?)?;
+        }
+        Ok(record)
+    }
+
+    fn replayed_record(&self, topic: &TopicName, line: &[u8]) -> Result<ProducerRecord, BadLine> {
+        let printed = PrintedRecord::parse(line)?;
+        let mut record = printed.record(topic)?;
+        record.partition = if self.keep_partitions {
+            Some(printed.partition()?)
+        } else {
+            self.partition
+        };
+        record.timestamp_ms = self
+            .time
+            .map(jiff::Timestamp::as_millisecond)
+            .or(record.timestamp_ms);
+        if let Some((encoder, value)) = self.encoder.as_ref().zip(record.value.as_ref()) {
+            record.value = Some(encode(encoder, value)?);
         }
         Ok(record)
     }

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use broker_client::protocol::ids::TopicName;
 use broker_client::{Client, Clock as _, ProducerRecord, SystemClock, TopicSetting};
+use bytes::Bytes;
 
 /// Time for the broker to describe the topic.
 const DESCRIBE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -13,6 +14,8 @@ const DESCRIBE_TIMEOUT: Duration = Duration::from_secs(10);
 const ASSUMED_LIMIT: usize = 512 << 10;
 /// Most bytes that the headers of a batch, a record and a codec add.
 const HEADER_BYTES: usize = 160;
+/// Most bytes that the lengths of one of a record's headers take.
+const LENGTHS_BYTES: usize = 10;
 /// Allowance for the difference between the broker's clock and ours.
 const CLOCK_MARGIN_MS: i64 = 60_000;
 
@@ -68,12 +71,12 @@ impl TopicRules {
 
     /// Returns true if the record is near or beyond one of the limits.
     pub(super) fn may_refuse(&self, record: &ProducerRecord) -> bool {
-        let bytes: usize = record
-            .key
+        let size = |part: &Option<Bytes>| part.as_ref().map_or(0, Bytes::len);
+        let headers = record
+            .headers
             .iter()
-            .chain(&record.value)
-            .map(|part| part.len())
-            .sum();
+            .map(|(name, value)| name.len() + size(value) + LENGTHS_BYTES);
+        let bytes = size(&record.key) + size(&record.value) + headers.sum::<usize>();
         let nears = |distance: i64, bound: Option<i64>| {
             bound.is_some_and(|bound| distance > bound - CLOCK_MARGIN_MS.min(bound / 2))
         };

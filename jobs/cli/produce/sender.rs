@@ -72,7 +72,7 @@ impl<'a> LineSender<'a> {
         while !deliveries.has_failed() && input.read(&mut buffer).await? {
             let number = input.position.line;
             let in_file = input.line_in_file();
-            let is_json = self.options.format == InputFormat::Json;
+            let is_json = self.options.format != InputFormat::Lines;
             // Files joined by `cat` have byte-order marks in the middle too.
             let line = if is_json || in_file == 1 {
                 bytes_without_bom(&buffer)

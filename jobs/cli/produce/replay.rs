@@ -1,0 +1,164 @@
+//! Turns a line of `cat --output json` back into its record.
+
+use std::collections::BTreeMap;
+
+use broker_client::ProducerRecord;
+use broker_client::protocol::ids::TopicName;
+use bytes::Bytes;
+use serde_json::Value;
+use serde_json::value::RawValue;
+
+use super::input::{BadLine, json_object};
+use super::time::{Unit, time_ms};
+use crate::cli::record_json::{RAW_VALUE, VALUE_SPACED, from_hex_object, push_compact, spaced};
+
+const FIELDS: [&str; 9] = [
+    "topic",
+    "partition",
+    "offset",
+    "timestamp",
+    "key",
+    "headers",
+    "value",
+    VALUE_SPACED,
+    RAW_VALUE,
+];
+const USE_CAT: &str = "give lines as `logferry cat --output json` prints them; for plain JSON objects, use --format json";
+
+/// The fields of one line, each as it is written.
+pub(super) struct PrintedRecord<'a>(BTreeMap<String, &'a RawValue>);
+
+impl<'a> PrintedRecord<'a> {
+    pub(super) fn parse(line: &'a [u8]) -> Result<Self, BadLine> {
+        let fields: BTreeMap<String, &RawValue> =
+            serde_json::from_slice(line).or_else(|error| {
+                // This has advice for arrays and pretty-printed JSON.
+                json_object(line)?;
+                Err(BadLine::new(format!("is not a record: {error}"), USE_CAT))
+            })?;
+
+        // A field that no record has would be lost.
+        if let Some(other) = fields.keys().find(|name| !FIELDS.contains(&name.as_str())) {
+            let other: String = other.chars().take(100).collect();
+            return Err(BadLine::new(
+                format!("has the field {other:?}, which a record lacks"),
+                USE_CAT,
+            ));
+        }
+        if !fields.contains_key("value") {
+            return Err(BadLine::new(
+                "has no field `value`",
+                "add it; a tombstone has \"value\": null",
+            ));
+        }
+        Ok(Self(fields))
+    }
+
+    /// Returns a field, unless it is missing or null.
+    fn field(&self, name: &str) -> Option<&'a str> {
+        Some(self.0.get(name)?.get()).filter(|json| *json != "null")
+    }
+
+    pub(super) fn record(&self, topic: &TopicName) -> Result<ProducerRecord, BadLine> {
+        let mut record = ProducerRecord::tombstone(topic.clone());
+        record.key = self
+            .field("key")
+            .map(|json| bytes_of("key", json))
+            .transpose()?;
+        record.value = self.value()?;
+        record.headers = self.headers()?;
+        record.timestamp_ms = self.timestamp_ms()?;
+        Ok(record)
+    }
+
+    pub(super) fn partition(&self) -> Result<i32, BadLine> {
+        let partition = self.field("partition").and_then(|json| json.parse().ok());
+        partition.ok_or_else(|| {
+            BadLine::new(
+                "has no number in the field `partition`",
+                "add it, or leave out --keep-partitions",
+            )
+        })
+    }
+
+    fn value(&self) -> Result<Option<Bytes>, BadLine> {
+        let json = self.field("value");
+
+        // A script that has edited the value has outdated its exact text.
+        let raw = self
+            .field(RAW_VALUE)
+            .map(|raw| bytes_of(RAW_VALUE, raw))
+            .transpose()?;
+        if let Some(raw) = raw.filter(|raw| is_same_json(raw, json.unwrap_or("null").as_bytes())) {
+            return Ok(Some(raw));
+        }
+
+        let Some(json) = json else {
+            return Ok(None);
+        };
+        let bytes = bytes_of("value", json)?;
+        let is_spaced =
+            self.field(VALUE_SPACED) == Some("true") && bytes == compact(json.as_bytes());
+        Ok(Some(if is_spaced {
+            spaced(&bytes).into()
+        } else {
+            bytes
+        }))
+    }
+
+    fn headers(&self) -> Result<Vec<(String, Option<Bytes>)>, BadLine> {
+        let pairs: Vec<(String, Option<&RawValue>)> =
+            serde_json::from_str(self.field("headers").unwrap_or("[]")).map_err(|_| {
+                BadLine::new(
+                    "has `headers` that are not pairs of a name and a value",
+                    r#"write them as [["name", "value"]], with text as each name"#,
+                )
+            })?;
+        let header = |(name, value): (String, Option<&RawValue>)| {
+            Ok((
+                name,
+                value
+                    .map(|json| bytes_of("headers", json.get()))
+                    .transpose()?,
+            ))
+        };
+        pairs.into_iter().map(header).collect()
+    }
+
+    fn timestamp_ms(&self) -> Result<Option<i64>, BadLine> {
+        // Records in Kafka's oldest format have -1, which means no time.
+        let Some(json) = self.field("timestamp").filter(|json| *json != "-1") else {
+            return Ok(None);
+        };
+        let time = json.parse().unwrap_or_else(|_| Value::from(json));
+        time_ms("timestamp", &time, Some(Unit::Ms), None).map(Some)
+    }
+}
+
+fn compact(json: &[u8]) -> Vec<u8> {
+    let mut compact = Vec::with_capacity(json.len());
+    push_compact(json, &mut compact);
+    compact
+}
+
+/// Returns true if two texts are the same JSON, although a script may have spelled its strings differently.
+fn is_same_json(first: &[u8], second: &[u8]) -> bool {
+    let parsed = |json| serde_json::from_slice::<Value>(json).ok();
+    compact(first) == compact(second)
+        || parsed(first).is_some_and(|first| Some(first) == parsed(second))
+}
+
+/// Returns the bytes that some JSON other than null stands for.
+fn bytes_of(field: &str, json: &str) -> Result<Bytes, BadLine> {
+    if json.starts_with('"') {
+        let text: String = serde_json::from_str(json).map_err(|_| {
+            BadLine::new(
+                format!("has text in `{field}` that is not Unicode"),
+                r#"write its bytes as {"hex": "…"}"#,
+            )
+        })?;
+        return Ok(text.into());
+    }
+    let json = compact(json.as_bytes());
+    Ok(from_hex_object(&json).unwrap_or(json).into())
+}
