@@ -34,6 +34,7 @@ use crate::json::{JSON, JSON_MARK};
 use crate::lossy_casts::PRESERVED_CASTS;
 use crate::overflow::OVERFLOW_CHECKS;
 use crate::planner::TypedPlanner;
+use crate::set_operations::count_equal_rows;
 use crate::short_circuits::{self, PRESERVED_CASES};
 use crate::table::Table;
 use crate::times::TIME_OPERATIONS;
@@ -176,6 +177,7 @@ impl Context {
             .verify_plan(&plan)
             .map_err(|_| statement::writes())?;
         let plan = plan.transform_up_with_subqueries(frames_by_groups)?.data;
+        let plan = plan.transform_up_with_subqueries(count_equal_rows)?.data;
         Ok(plan
             .transform_up_with_subqueries(|node| self.planner.convert_keys(node))?
             .data)

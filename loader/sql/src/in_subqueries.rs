@@ -73,9 +73,12 @@ fn in_condition(condition: Expr, input: &DFSchema, is_required: bool) -> EngineR
                 .map_children(|part| in_condition(part, input, is_required).map(Transformed::yes));
             Ok(parts?.data)
         }
-        // These become a semi join, or an anti join that knows about nulls.
+        // These become a semi join, or an anti join that knows about nulls. That join needs a column as its key.
         Expr::InSubquery(ref test)
-            if !test.negated || (is_required && test.subquery.outer_ref_columns.is_empty()) =>
+            if !test.negated
+                || (is_required
+                    && test.subquery.outer_ref_columns.is_empty()
+                    && test.expr.any_column_refs()) =>
         {
             Ok(condition)
         }

@@ -9,7 +9,7 @@
 //!
 //! Each module imports only those before it: `error`, `expressions`, `array_function`, `rows`, `observer`, `settings`,
 //! `json`, `spill`, `statement`, `table`, `catalog`, `pitfalls`, `text_kinds`, `intervals`, `times`, `planner`, `overflow`,
-//! `in_subqueries`, `lossy_casts`, `short_circuits`, `zoned_results`, `context`, `answer`, `stream`, `engine`.
+//! `in_subqueries`, `lossy_casts`, `set_operations`, `short_circuits`, `zoned_results`, `context`, `answer`, `stream`, `engine`.
 
 #![expect(
     clippy::wildcard_enum_match_arm,
@@ -32,6 +32,7 @@ mod overflow;
 mod pitfalls;
 mod planner;
 mod rows;
+mod set_operations;
 mod settings;
 mod short_circuits;
 mod spill;

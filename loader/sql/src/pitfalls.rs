@@ -1,5 +1,7 @@
 //! Warnings about statements that are valid, but probably do not mean what their author thinks.
 
+mod division;
+
 use std::collections::BTreeSet;
 
 use datafusion::logical_expr::{BinaryExpr, Expr, LogicalPlan};
@@ -37,6 +39,10 @@ pub(crate) fn warn_of_columns<'a>(
         );
     })?;
     for table in tables {
+        if table.has_inferred_types {
+            division::warn(plan, table)?;
+        }
+
         let warn = |text: String| {
             table
                 .omissions

@@ -3,6 +3,7 @@
 
 mod comparisons;
 mod conversions;
+mod decimals;
 mod keys;
 mod paths;
 mod time_operands;

@@ -11,6 +11,7 @@ mod names;
 mod parameters;
 mod patterns;
 mod rewriter;
+mod standard_forms;
 mod template;
 mod time_functions;
 mod tokens;
@@ -84,6 +85,7 @@ pub(crate) fn parse(
     tokens::join_digit_groups(&mut tokens);
     unsupported::check_tokens(&tokens)?;
     tokens.retain(|token| !matches!(token.token, Token::Whitespace(_)));
+    let places = parameters::places(&tokens);
     let tokens = parameters::bind(&tokens, parameters)?;
     limits::check_size(&tokens)?;
     unsupported::check_natural_joins(&tokens)?;
@@ -146,6 +148,7 @@ pub(crate) fn parse(
     laterals::flatten(&mut syntax)?;
     unsupported::check_clauses(&syntax)?;
     let warnings = functions::translate(&mut syntax)?;
+    parameters::keep_spellings(&mut syntax, &places);
     conversions::insert(&mut syntax);
     Ok(Statement::Planned {
         syntax: Box::new(syntax),

@@ -39,6 +39,7 @@ use futures::stream::BoxStream;
 use loader_pipeline::error::Exit;
 use loader_pipeline::tail::Tail;
 use loader_rows::columns::TableSchema;
+use loader_rows::decode::ValueFormat;
 use loader_rows::field_counts::is_within;
 
 pub(crate) use self::archive::Archive;
@@ -74,6 +75,8 @@ pub(crate) struct Table {
     unsettled_scans: Arc<Mutex<Vec<ScanRequest>>>,
     /// True for `newest(TOPIC)`.
     pub(crate) is_newest_only: bool,
+    /// True if only the present values give the columns their types.
+    pub(crate) has_inferred_types: bool,
     keys: Arc<DirectoryKeys>,
     fields: Arc<RecordFields>,
     pub(crate) omissions: Arc<Omissions>,
@@ -140,6 +143,10 @@ impl Table {
             omissions,
         ));
         let shows_tombstones = options.shows_tombstones && archive.is_none();
+        let has_inferred_types = archive.is_none()
+            && plan.is_some_and(|plan| {
+                matches!(plan.format, ValueFormat::Json | ValueFormat::Lines(_))
+            });
         let keys = Arc::new(keys);
         Ok(Self {
             name: name.to_owned(),
@@ -155,6 +162,7 @@ impl Table {
                 ))
             }),
             is_newest_only: false,
+            has_inferred_types,
             file_rows: None,
             unsettled_scans: Arc::default(),
             fields,
@@ -170,7 +178,8 @@ impl Table {
         options: &TableOptions,
         omissions: &Arc<Omissions>,
     ) -> Result<Self, Error> {
-        let (schema, rows) = local_file::read(path, max_bytes, &options.time_zone)?;
+        let ((schema, rows), has_inferred_types) =
+            local_file::read(path, max_bytes, &options.time_zone)?;
         Ok(Self {
             fields: Arc::new(RecordFields::new(
                 name,
@@ -181,6 +190,7 @@ impl Table {
             )),
             schema,
             file_rows: Some(rows.into()),
+            has_inferred_types,
             ..Self::new(name, None, None, options, omissions)?
         })
     }

@@ -9,6 +9,7 @@ mod intervals;
 mod kills;
 mod live;
 mod local_files;
+mod postgres;
 mod queries;
 mod questions;
 mod scripts;
@@ -17,6 +18,7 @@ mod spellings;
 mod streams;
 mod time_expressions;
 mod times;
+mod value_expressions;
 
 use std::process::{Child, Command};
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};

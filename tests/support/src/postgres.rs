@@ -51,7 +51,7 @@ impl Postgres {
             "trust",
             "-E",
             "UTF8",
-            "--no-locale",
+            "--locale=C.UTF-8",
             "--no-sync",
         ]))?;
         let mut server = unprivileged("postgres");

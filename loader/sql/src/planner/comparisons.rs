@@ -9,12 +9,15 @@ use datafusion::logical_expr::{
 };
 use datafusion::sql::sqlparser::ast::BinaryOperator;
 
-use super::TypedPlanner;
 use super::time_operands::scaled_length;
 use super::time_text::is_text;
 use super::value_functions::ValueFunction;
+use super::{TypedPlanner, decimals};
 use crate::json::JSON;
 use crate::statement::Conversion;
+
+/// The note on a number that has the spelling which a parameter gave it.
+pub(super) const PARAMETER_TEXT: &str = "parameter";
 
 const fn operator_of(syntax: &BinaryOperator) -> Option<Operator> {
     use BinaryOperator as B;
@@ -65,12 +68,25 @@ impl TypedPlanner {
         if let Some(time) = self.time_operand(operator, (value, own), (other, others), schema)? {
             return Ok(time);
         }
+        if let Expr::Literal(number, Some(notes)) = value
+            && let Some(spelling) = notes.inner().get(PARAMETER_TEXT)
+        {
+            return Ok(if *others == DataType::Utf8 {
+                lit(spelling)
+            } else {
+                lit(number.clone())
+            });
+        }
         let is_computed = value.as_literal().is_none();
         let conversion = match own {
             &JSON | DataType::Utf8 if *others == DataType::Date32 && is_computed => {
                 Conversion::Local
             }
             &JSON if is_arithmetic => Conversion::Number,
+            // The parameter becomes text instead.
+            DataType::Utf8 if matches!(other, Expr::Literal(_, Some(_))) => {
+                return Ok(value.clone());
+            }
             DataType::Utf8 if operator == Operator::Modulo && others.is_integer() => {
                 return Ok(cast(value.clone(), DataType::Int64));
             }
@@ -148,6 +164,9 @@ impl TypedPlanner {
                 binary_expr(left, operator, right),
                 DataType::Float64,
             )));
+        }
+        if let Some(exact) = decimals::widened(&left, operator, &right, schema) {
+            return Ok(PlannerResult::Planned(exact));
         }
         if !operator.is_numerical_operators()
             && is_text(&left, schema)

@@ -1,5 +1,6 @@
 //! Applies a [`Conversion`] to an operand whose type needs it.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use datafusion::arrow::datatypes::{DataType, TimeUnit};
@@ -12,14 +13,23 @@ use datafusion::functions_nested::expr_fn::{
 use datafusion::logical_expr::{Expr, ExprSchemable as _, cast, lit, try_cast};
 use datafusion_functions_json::functions::json_union_to_text;
 
-use super::TypedPlanner;
+use super::comparisons::PARAMETER_TEXT;
 use super::time_operands::{LOCAL_TIME, statistic};
 use super::value_functions::ValueFunction;
+use super::{TypedPlanner, decimals};
 use crate::expressions::text_of;
 use crate::json::JSON;
 use crate::statement::Conversion;
 use crate::times::arithmetic::age;
 use crate::times::reading::{DefaultUnit, NonTimes};
+
+fn with_spelling(number: Expr, spelling: &str) -> Expr {
+    let notes = BTreeMap::from([(PARAMETER_TEXT.to_owned(), spelling.to_owned())]);
+    match number {
+        Expr::Literal(number, _) => Expr::Literal(number, Some(notes.into())),
+        other => other,
+    }
+}
 
 impl TypedPlanner {
     pub(super) fn instant(&self, unit: TimeUnit) -> DataType {
@@ -36,7 +46,17 @@ impl TypedPlanner {
         use Conversion as C;
         Ok(match (conversion, value.get_type(schema)) {
             (C::Alike, _) => self.with_alike_operands(value, schema)?,
-            (C::Statistic, _) => statistic(value, schema),
+            (C::Parameter, _) => with_spelling(value, text_of(second).unwrap_or_default()),
+            (C::Places, _) => match value
+                .as_literal()
+                .map(|places| places.cast_to(&DataType::Int32))
+            {
+                Some(Ok(places)) => lit(places),
+                _ => value,
+            },
+            (C::PlainZero, Ok(DataType::Float64)) => value + lit(0.0),
+            (C::PlainZero, _) => value,
+            (C::Statistic, _) => statistic(decimals::with_fine_mean(value, schema), schema),
             (C::Negated, Ok(own @ DataType::Duration(_))) => {
                 cast(-cast(value, DataType::Int64), own)
             }
@@ -113,6 +133,10 @@ impl TypedPlanner {
                 return plan_err!(
                     "`div` and `//` take integers; for other numbers, write trunc(a / b)"
                 );
+            }
+            // The casts say that whole numbers are meant, so that no warning of their inferred type is due.
+            (C::Quotient, own) if let Expr::BinaryExpr(division) = &value => {
+                cast(*division.left.clone(), own.clone()) / cast(*division.right.clone(), own)
             }
             (C::Age, _) => {
                 let local = |time| {

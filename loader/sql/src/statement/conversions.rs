@@ -69,9 +69,18 @@ pub(crate) enum Conversion {
     Statistic,
     /// The value stays, and the second operand is its name in outer queries.
     Alias,
+    /// A number from a parameter becomes the second operand, its spelling, if it is compared with text.
+    Parameter,
+    /// A constant number of places gets the type by which `DataFusion` knows the result's scale in time.
+    Places,
+    /// A float's -0 becomes 0, because `nullif` tells the two apart.
+    PlainZero,
 }
 
-const NAMES: [(&str, Conversion); 28] = [
+const NAMES: [(&str, Conversion); 31] = [
+    ("as_plain_zero", Conversion::PlainZero),
+    ("as_parameter", Conversion::Parameter),
+    ("as_places", Conversion::Places),
     ("as_date", Conversion::Date),
     ("as_instant", Conversion::Instant),
     ("age", Conversion::Age),
@@ -397,6 +406,16 @@ fn mark_arguments(name: &str, call: &mut Function) {
     if let Some(condition) = &mut call.filter {
         Conversion::Truth.mark(condition);
     }
+    if is_among(OF_NUMBERS, name) {
+        for key in &mut call.within_group {
+            Conversion::Number.mark(&mut key.expr);
+        }
+    }
+    if let ("nullif", [value, other]) = (name, &mut arguments(call)[..])
+        && matches!(other, Expr::Value(zero) if zero.to_string().parse() == Ok(0.0))
+    {
+        Conversion::PlainZero.mark(value);
+    }
     let operands = arguments(call);
     if is_among("coalesce nullif ifnull nvl greatest least", name) {
         return mark_alike(operands);
@@ -414,6 +433,7 @@ fn mark_arguments(name: &str, call: &mut Function) {
             }
             ("date_part" | "datepart" | "date_trunc" | "datetrunc" | "date_bin", 1)
             | ("to_char" | "date_format", 0) => Conversion::Time,
+            ("round", 1) if is_constant(operand) => Conversion::Places,
             _ if is_constant(operand) => continue,
             ("to_date", 0) => Conversion::Local,
             ("min" | "max", 0) => Conversion::Ordered,

@@ -105,6 +105,9 @@ fn regex(pattern: &Expr) -> Expr {
 
 fn translation(expression: &mut Expr) -> Result<Option<Expr>, Error> {
     use BinaryOperator::{Arrow, HashArrow, HashLongArrow, LongArrow};
+    if let Some(standard) = super::standard_forms::translation(expression) {
+        return standard.map(Some);
+    }
     match expression {
         Expr::Function(call) => return of_call(call),
         Expr::Substring {

@@ -1,11 +1,14 @@
 //! Replaces each `$name` by a literal. That happens after tokenizing, so no value is ever read as SQL.
 
 use std::collections::BTreeMap;
+use std::ops::ControlFlow;
 
+use datafusion::sql::sqlparser::ast::{self, BinaryOperator, Expr, Value};
 use datafusion::sql::sqlparser::keywords::Keyword;
-use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan};
+use datafusion::sql::sqlparser::tokenizer::{Span, Token, TokenWithSpan};
 use loader_rows::decode::is_number;
 
+use super::template::{fill, text};
 use super::tokens::keyword;
 use crate::error::Error;
 
@@ -42,6 +45,38 @@ pub(super) fn bind(
     }
     refuse_quoted(tokens, parameters)?;
     Ok(bound)
+}
+
+/// Returns the places of the parameters in a statement.
+pub(super) fn places(tokens: &[TokenWithSpan]) -> Vec<Span> {
+    let parameters = tokens
+        .iter()
+        .filter(|token| matches!(token.token, Token::Placeholder(_)));
+    parameters.map(|token| token.span).collect()
+}
+
+/// Marks the numbers at these places that are tested for equality, so that `1.10` does not find the text `1.1`.
+pub(super) fn keep_spellings(syntax: &mut ast::Statement, places: &[Span]) {
+    let _never_breaks = ast::visit_expressions_mut(syntax, |expression| {
+        let Expr::BinaryOp {
+            left,
+            op: BinaryOperator::Eq | BinaryOperator::NotEq,
+            right,
+        } = expression
+        else {
+            return ControlFlow::<()>::Continue(());
+        };
+        for operand in [left, right] {
+            if let Expr::Value(value) = &**operand
+                && let Value::Number(digits, _) = &value.value
+                && places.contains(&value.span)
+                && let Ok(marked) = fill("as_parameter($1, $2)", &[*operand.clone(), text(digits)])
+            {
+                **operand = marked;
+            }
+        }
+        ControlFlow::Continue(())
+    });
 }
 
 /// Refuses a parameter that occurs only within quotes, where it is not replaced.

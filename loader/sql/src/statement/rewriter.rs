@@ -9,6 +9,7 @@ use datafusion::sql::sqlparser::ast::{
     WildcardAdditionalOptions,
 };
 
+use super::template::fill;
 use crate::error::Error;
 
 /// The names that stand for the bounds of the current window.
@@ -153,6 +154,14 @@ impl VisitorMut for Rewriter {
             {
                 let (expr, alias) = (expr.clone(), Ident::with_quote('"', name));
                 *item = SelectItem::ExprWithAlias { expr, alias };
+            }
+
+            // As a column of its own, a series gives rows and not one list.
+            if let SelectItem::ExprWithAlias { expr, .. } = item
+                && matches!(expr, Expr::Function(call) if call.name.to_string().eq_ignore_ascii_case("generate_series"))
+                && let Ok(rows) = fill("unnest($1)", std::slice::from_ref(expr))
+            {
+                *expr = rows;
             }
         }
         ControlFlow::Continue(())

@@ -38,7 +38,8 @@ struct TooLarge;
 
 type Rows = (SchemaRef, Vec<RecordBatch>);
 
-pub(super) fn read(path: &Path, max_bytes: usize, zone: &str) -> Result<Rows, Error> {
+/// Returns the rows, and true if their types are inferred.
+pub(super) fn read(path: &Path, max_bytes: usize, zone: &str) -> Result<(Rows, bool), Error> {
     rows_of(path, max_bytes, zone).map_err(|cause| {
         let remedy = match cause.is::<TooLarge>() {
             true => "raise --memory",
@@ -48,13 +49,13 @@ pub(super) fn read(path: &Path, max_bytes: usize, zone: &str) -> Result<Rows, Er
     })
 }
 
-fn rows_of(path: &Path, max_bytes: usize, zone: &str) -> Result<Rows, Cause> {
+fn rows_of(path: &Path, max_bytes: usize, zone: &str) -> Result<(Rows, bool), Cause> {
     let mut bytes = Vec::new();
     File::open(path)?
         .take(max_bytes as u64)
         .read_to_end(&mut bytes)?;
     if bytes.starts_with(b"PAR1") && bytes.len() < max_bytes {
-        return of_parquet(bytes.into(), max_bytes, zone);
+        return Ok((of_parquet(bytes.into(), max_bytes, zone)?, false));
     }
     // The text is held as the file, as cells and as columns.
     let max_values = max_bytes.checked_sub(3 * bytes.len()).ok_or(TooLarge)? / BYTES_PER_VALUE;
@@ -66,7 +67,7 @@ fn rows_of(path: &Path, max_bytes: usize, zone: &str) -> Result<Rows, Cause> {
     if columns.is_empty() {
         return Err("it has no columns".into());
     }
-    of_columns(&columns)
+    Ok((of_columns(&columns)?, true))
 }
 
 /// Without a byte-order mark, text that is not UTF-8 is taken as spreadsheets in the West save it.
