@@ -9,10 +9,12 @@
     reason = "the enums of other crates are non-exhaustive"
 )]
 
+mod completion;
 mod output;
 mod progress;
 mod prompt;
 mod running;
+mod saving;
 mod session;
 mod settings;
 mod text;

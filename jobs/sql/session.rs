@@ -3,15 +3,17 @@
 use std::future::pending;
 use std::io::{self, IsTerminal as _, Write as _};
 use std::os::fd::AsFd as _;
-use std::sync::Arc;
-use std::time::Instant;
+use std::path::Path;
+use std::sync::{Arc, Mutex, PoisonError, mpsc};
+use std::time::{Duration, Instant};
 
 use futures::TryStreamExt as _;
 use loader_job::failure::{Failure, Outcome};
 use loader_job::text::counted;
 use loader_pipeline::error::Exit;
+use loader_sql::arrow::array::AsArray as _;
 use loader_sql::arrow::error::ArrowError;
-use loader_sql::{Engine, FollowSettings};
+use loader_sql::{Engine, FollowSettings, Observer, Settings};
 use logferry_common::sql::{OutputFormat, Sources, Sql};
 use tokio::io::Interest;
 use tokio::net::unix::pipe;
@@ -20,11 +22,23 @@ use tokio::signal::unix::{SignalKind, signal};
 use crate::output::{Encoder, TruncationGuard};
 use crate::progress::Progress;
 use crate::running::RunningStatement;
-use crate::settings;
+use crate::{saving, settings};
+
+/// The time for which the Tab key may keep the prompt waiting.
+const COMPLETION_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Drops warnings, which would tear the line that is being edited.
+#[derive(Debug)]
+struct Silence;
+
+impl Observer for Silence {
+    fn warn(&self, _: &str) {}
+}
 
 pub(crate) struct Session {
     arguments: Sql,
-    engine: Engine,
+    /// The prompt can change them.
+    settings: Mutex<Settings>,
     follow: Option<FollowSettings>,
     format: OutputFormat,
     progress: Arc<Progress>,
@@ -56,10 +70,10 @@ impl Session {
         let mut settings = settings::engine(&arguments, sources);
         settings.settles_types = is_binary;
         settings.observer = Arc::<Progress>::clone(&progress);
-        let engine = Engine::new(settings).map_err(failure)?;
+        Engine::new(settings.clone()).map_err(failure)?;
         Ok(Self {
             arguments,
-            engine,
+            settings: Mutex::new(settings),
             follow,
             format,
             progress,
@@ -68,6 +82,74 @@ impl Session {
 
     pub(crate) fn statement(&self) -> Option<&str> {
         self.arguments.statement.as_deref()
+    }
+
+    fn settings(&self) -> Settings {
+        self.settings
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .clone()
+    }
+
+    fn engine(&self) -> Result<Engine, Failure> {
+        Engine::new(self.settings()).map_err(failure)
+    }
+
+    /// Changes the zone of the later statements.
+    pub(crate) fn set_time_zone(&self, zone: &str) -> Result<(), Failure> {
+        let mut settings = self.settings();
+        zone.clone_into(&mut settings.time_zone);
+        Engine::new(settings.clone()).map_err(failure)?;
+        *self.settings.lock().unwrap_or_else(PoisonError::into_inner) = settings;
+        Ok(())
+    }
+
+    /// Returns the first column of an answer without any warning, or nothing if it fails or is slow. Blocks.
+    pub(crate) fn first_column(&self, statement: &str) -> Vec<String> {
+        let mut settings = self.settings();
+        settings.observer = Arc::new(Silence);
+        let statement = statement.to_owned();
+        let (sender, names) = mpsc::channel();
+        let _asking = RunningStatement::start(async move {
+            let engine = Engine::new(settings).map_err(failure)?;
+            let answer = engine.query(&statement).await.map_err(failure)?;
+            let batches: Vec<_> = answer.try_collect().await.map_err(failure)?;
+            let columns = batches
+                .iter()
+                .filter_map(|rows| rows.columns().first()?.as_string_opt::<i32>());
+            drop(sender.send(columns.flatten().flatten().map(str::to_owned).collect()));
+            Ok(())
+        });
+        names.recv_timeout(COMPLETION_TIMEOUT).unwrap_or_default()
+    }
+
+    /// Saves all rows of a statement in a file, unless Ctrl-C stops it.
+    pub(crate) async fn save(&self, statement: &str, file: &Path) -> Outcome {
+        let settings = self.settings();
+        let statement = statement.to_owned();
+        let file = file.to_owned();
+        let is_exact = self.arguments.exact;
+        let mut interrupt = signal(SignalKind::interrupt())?;
+        let mut saving = RunningStatement::start(async move {
+            let count = saving::save(settings, &statement, &file, is_exact).await?;
+            logferry_common::stderr::line(&format!(
+                "{} saved in {}",
+                counted(count, "row"),
+                file.display()
+            ));
+            Ok(())
+        })?;
+
+        let ended = tokio::select! {
+            _ = interrupt.recv() => Ok(Some(Exit::Stopped)),
+            saved = saving.outcome() => saved,
+        };
+        saving.cancel().await;
+        self.progress.hide();
+
+        // The warnings have said so, and they must not count against the next statement.
+        self.progress.take_incomplete();
+        ended
     }
 
     fn has_prompt(&self) -> bool {
@@ -98,9 +180,8 @@ impl Session {
         {
             let stop = logferry_common::shutdown::on_signal()?;
             let mut writing = RunningStatement::start(async move {
-                let written = session
-                    .engine
-                    .follow_into(&statement, &follow, &destination, &stop);
+                let engine = session.engine()?;
+                let written = engine.follow_into(&statement, &follow, &destination, &stop);
                 written.await.map_err(failure)
             })?;
             return writing.outcome().await;
@@ -141,9 +222,10 @@ impl Session {
 
     async fn print(&self, statement: &str) -> Result<(), Failure> {
         let started = Instant::now();
+        let engine = self.engine()?;
         let answer = match &self.follow {
-            Some(follow) => self.engine.follow(statement, follow).await,
-            None => self.engine.query(statement).await,
+            Some(follow) => engine.follow(statement, follow).await,
+            None => engine.query(statement).await,
         };
         let mut answer = answer.map_err(failure)?;
         if io::stdout().is_terminal() {
@@ -195,13 +277,13 @@ impl Session {
     }
 }
 
-fn failure(error: loader_sql::Error) -> Failure {
+pub(crate) fn failure(error: loader_sql::Error) -> Failure {
     let remedy = error.remedy().map(str::to_owned);
     let failure = Failure::new(error.exit(), error);
     remedy.into_iter().fold(failure, Failure::try_this)
 }
 
-fn unwritable(error: ArrowError) -> Failure {
+pub(crate) fn unwritable(error: ArrowError) -> Failure {
     let (exit, remedy) = match error {
         ArrowError::CastError(_) => (
             Exit::Data,

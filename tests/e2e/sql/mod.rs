@@ -10,6 +10,7 @@ mod kills;
 mod live;
 mod local_files;
 mod postgres;
+mod prompt;
 mod queries;
 mod questions;
 mod scripts;
