@@ -16,7 +16,7 @@ use std::pin::pin;
 
 use broker_client::Client;
 use broker_client::protocol::ids::TopicName;
-use broker_client::selection::{Selection, is_pattern};
+use broker_client::selection::{Selection, is_pattern, similar_topics};
 use clap::Args;
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
@@ -139,9 +139,17 @@ impl Cat {
                 Selection::new(std::slice::from_ref(pattern), &[]).map_err(Failure::usage)?;
             let mut matching = all.iter().filter(|topic| selection.takes(topic)).peekable();
             if matching.peek().is_none() {
-                return Err(Failure::usage(format!("no topic matches `{pattern}`")).try_this(
-                    "`logferry topics` lists the topics that you may see; an internal one needs its full name",
-                ));
+                let visible = all
+                    .iter()
+                    .filter(|topic| !topic.internal)
+                    .map(|topic| topic.name.as_str());
+                let remedy = match similar_topics(pattern, visible)[..] {
+                    [] => "`logferry topics` lists the topics that you may see; an internal one needs its full name".to_owned(),
+                    ref similar => format!("similar topics are {}", similar.join(", ")),
+                };
+                return Err(
+                    Failure::usage(format!("no topic matches `{pattern}`")).try_this(remedy)
+                );
             }
             topics.extend(matching.map(|topic| topic.name.clone()));
         }

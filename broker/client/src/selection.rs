@@ -89,6 +89,31 @@ pub fn is_pattern(text: &str) -> bool {
     text.contains(WILDCARDS)
 }
 
+/// Returns up to five names that a pattern without a match may have meant: the ones that contain the most of its start.
+#[must_use]
+pub fn similar_topics<'a>(pattern: &str, names: impl IntoIterator<Item = &'a str>) -> Vec<&'a str> {
+    const MIN_SHARED: usize = 2;
+    let start = pattern.trim_start_matches(['*', '?']).to_lowercase();
+    let shared = |name: &str| {
+        let name = name.to_lowercase();
+        (MIN_SHARED..=start.len())
+            .rev()
+            .find(|length| start.get(..*length).is_some_and(|part| name.contains(part)))
+    };
+
+    let mut scored = Vec::from_iter(
+        names
+            .into_iter()
+            .filter_map(|name| Some((std::cmp::Reverse(shared(name)?), name))),
+    );
+    scored.sort_unstable();
+    let best = scored
+        .chunk_by(|first, second| first.0 == second.0)
+        .next()
+        .unwrap_or_default();
+    best.iter().take(5).map(|(_, name)| *name).collect()
+}
+
 /// Returns true if a name matches a pattern, in which `*` matches any characters and `?` matches one.
 #[must_use]
 pub fn fits(pattern: &str, name: &str) -> bool {

@@ -117,18 +117,35 @@ impl Tail {
         format: Option<RecordFormat>,
         now_ms: i64,
     ) -> BoxFuture<'a, Result<Self, Error>> {
+        Self::of_topics(
+            session,
+            topic.as_str(),
+            std::slice::from_ref(topic),
+            format,
+            now_ms,
+        )
+    }
+
+    /// Like [`Self::of_topic`] for several topics of one format, which share their columns. Messages call them by `name`.
+    ///
+    /// # Errors
+    /// Those of [`Self::of_topic`].
+    pub fn of_topics<'a>(
+        session: &'a Session,
+        name: &'a str,
+        topics: &'a [TopicName],
+        format: Option<RecordFormat>,
+        now_ms: i64,
+    ) -> BoxFuture<'a, Result<Self, Error>> {
         Box::pin(async move {
             let client = session.client().await?;
             let given = session.job();
-            let mut job = JobConfig::new(
-                topic.to_string(),
-                given.source.clone(),
-                given.output.clone(),
-            );
+            let mut job =
+                JobConfig::new(name.to_owned(), given.source.clone(), given.output.clone());
             job.records = given.records.clone();
             (job.grouping, job.source.allow_holes) = (Grouping::none(), true);
             (job.records.headers, job.records.cluster) = (Some(true), Some(false));
-            let source = snapshot::take(&client, &job, std::slice::from_ref(topic), None, None);
+            let source = snapshot::take(&client, &job, topics, None, None);
             let source = source.await?.without_missing()?;
             let (records, found) =
                 Box::pin(infer::describe_unknown(&client, &job, &source, format)).await?;

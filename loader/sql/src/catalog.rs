@@ -8,6 +8,7 @@ use std::time::Duration;
 use broker_client::Client;
 use broker_client::manage::Listing;
 use broker_client::protocol::ids::TopicName;
+use broker_client::selection::{Selection, is_pattern, similar_topics};
 use loader_dataset::commit::latest::latest_number;
 use loader_pipeline::dataset::OpenDataset;
 use loader_pipeline::error::{Error as LoadError, Exit};
@@ -126,6 +127,12 @@ impl Catalog {
         let Some(topic) = statement::argument_of_newest(name) else {
             return self.open_whole(name).await;
         };
+        if is_pattern(topic) {
+            return Err(Error::refused(
+                "newest() takes one topic, not a pattern",
+                "call it for each topic, and combine them with `union all`",
+            ));
+        }
         let mut table = self.open_whole(topic).await?;
         if !table.is_topic() {
             return Err(Error::refused(
@@ -179,10 +186,9 @@ impl Catalog {
                 return self.open_dataset(name, session, &target).await;
             }
         }
-        if let Ok(topic) = name.parse::<TopicName>()
-            && self.reads_tails
-        {
-            match Tail::of_topic(&self.topics, &topic, self.format, now_ms()).await {
+        let topics = self.topics_called(name).await?;
+        if !topics.is_empty() {
+            match Tail::of_topics(&self.topics, name, &topics, self.format, now_ms()).await {
                 Err(LoadError::UnknownTopics { .. }) => {}
                 Err(error @ LoadError::Refused { .. }) => {
                     let remedy = "check --format and --registry, or describe the records in a job file for --job";
@@ -197,12 +203,35 @@ impl Catalog {
             }
         }
         let tables = self.tables().await?;
-        let remedy = match nearest(name, tables.iter().map(|(name, _)| name.as_str())) {
+        let names = tables.iter().map(|(name, _)| name.as_str());
+        let remedy = match nearest(name, names.clone()) {
+            _ if is_pattern(name) => match similar_topics(name, names)[..] {
+                [] => "`show tables` lists the topics that you may see".to_owned(),
+                ref similar => format!("similar topics are {}", similar.join(", ")),
+            },
             Some(nearest) => format!("did you mean {}?", quoted(nearest)),
             None if let Some(hint) = self.dataset_hint(name) => hint,
             None => "a table is a topic, a job in --job, or a file in --table NAME=FILE; `show tables` lists them".to_owned(),
         };
         Err(Error::refused(format!("no such table: {name}"), remedy))
+    }
+
+    /// Returns the topic of this name, whether it exists or not, or the topics that match it as a pattern.
+    async fn topics_called(&self, name: &str) -> Result<Vec<TopicName>, Error> {
+        if !self.reads_tails {
+            return Ok(Vec::new());
+        }
+        if !is_pattern(name) {
+            return Ok(name.parse().into_iter().collect());
+        }
+
+        let selection = Selection::new(&[name.to_owned()], &[]).map_err(|error| {
+            Error::refused(error.to_string(), "in a pattern, * stands for any text")
+        })?;
+        let all = self.client().await?.topics(None).await?;
+        let matching = all.into_iter().filter(|topic| selection.takes(topic));
+        let names: BTreeSet<_> = matching.map(|topic| topic.name).collect();
+        Ok(names.into_iter().collect())
     }
 
     /// Names the table of a job that loads this topic, which a query of the topic may have meant.

@@ -132,3 +132,42 @@ fn an_avro_topic_has_the_columns_of_its_schemas() {
         "--registry",
     );
 }
+
+#[test]
+fn a_pattern_is_a_table_of_all_matching_topics() {
+    let broker = OurBroker::holding(&[json!({"trace": "a1"})]);
+    for (topic, line) in [
+        ("app.web", r#"{"trace": "a1", "path": "/"}"#),
+        ("app.db", r#"{"trace": "a1", "ms": 7}"#),
+    ] {
+        broker.create_topic(topic, 1, &[]);
+        broker.produce(
+            topic,
+            0,
+            &[line.to_owned(), r#"{"trace": "b2"}"#.to_owned()],
+        );
+    }
+
+    let search = r#"select _topic, path, ms from "app.*" where trace = 'a1'"#;
+    let expected = json!([["app.db", null, 7], ["app.web", "/", null]]);
+    assert_eq!(
+        rows(sql(
+            &broker.address,
+            &["--strict"],
+            &format!("{search} order by 1")
+        )),
+        expected
+    );
+    let mut followed = rows(sql(&broker.address, &["--follow", "--once"], search));
+    followed
+        .as_array_mut()
+        .unwrap()
+        .sort_by_key(ToString::to_string);
+    assert_eq!(followed, expected);
+
+    let mut cat = crate::harness::logferry();
+    cat.args(["cat", "App-*", "--brokers", &broker.address]);
+    for mistyped in [cat, sql(&broker.address, &[], r#"from "App-*""#)] {
+        fails(mistyped, 2, &["similar topics are app.db, app.web"]);
+    }
+}
