@@ -24,7 +24,12 @@ const COLUMNS: [(&str, &str, &str); 12] = [
 ];
 
 /// Expressions that once differed, which every seed begins with.
-const EARLIER_FAULTS: [&str; 12] = [
+const EARLIER_FAULTS: [&str; 17] = [
+    "a in (1, 2, 4, case small when 1 then b end)",
+    "1234567890::numeric * 1000000000::numeric",
+    "'50000000000000000000000'::decimal(38, 0) / 2",
+    "s similar to '[[:alpha:]_]+'",
+    "(a, b) not in ((1, 2), (2, 3), (0, 0))",
     "stddev(price) over (order by id rows between 3 preceding and 1 preceding) < 1e9",
     "avg(rate) over ()",
     "3 / 100000::numeric",
@@ -87,7 +92,7 @@ fn expressions_on_values_have_the_results_of_postgres() {
 #[test]
 #[ignore = "minutes: tests/long sql_values"]
 fn long_sql_values() {
-    for seed in seeds(501..506) {
+    for seed in seeds(701..706) {
         compare(seed, 1_000);
     }
 }
@@ -119,10 +124,10 @@ fn a_division_that_depends_on_an_inferred_type_warns_and_shows_both_spellings() 
         );
     }
 
-    let stated = "select total::double / qty, total // qty, total / 4.0, _offset / 2, count(total) over () / 2, length(total::text) / 2 from t";
+    let stated = "select total::double / qty, total // qty, total / 4.0, _offset / 2, count(total) over () / 2, length(total::text) / 2, floor(total / qty)::int from t";
     assert_eq!(
         on_topic(&broker, &["--strict"], stated),
-        (json!([[2.5, 2, 2.5, 0, 0, 1]]), String::new())
+        (json!([[2.5, 2, 2.5, 0, 0, 1, 2]]), String::new())
     );
 }
 
@@ -135,6 +140,12 @@ fn a_parameter_finds_only_its_own_spelling_in_text() {
             &broker,
             &[&format!("--param=code={code}")],
             "select code from t where code = $code",
+        );
+        assert_eq!(rows, json!([[code]]));
+        let (rows, _) = on_topic(
+            &broker,
+            &[&format!("--param=code={code}")],
+            "select code from t where code in ($code, 'other')",
         );
         assert_eq!(rows, json!([[code]]));
     }

@@ -39,6 +39,26 @@ fn has_inferred_type(value: &Expr, inferred: &BTreeSet<String>) -> bool {
     }
 }
 
+/// Returns true for `floor(a / b)` and the like, whose author wants no fraction.
+fn cuts_a_quotient(expression: &Expr) -> bool {
+    let operand = match expression {
+        Expr::Cast(cast) if cast.field.data_type().is_integer() => Some(&*cast.expr),
+        Expr::ScalarFunction(call)
+            if is_among("floor trunc", call.name()) && call.args.len() == 1 =>
+        {
+            call.args.first()
+        }
+        _ => None,
+    };
+    matches!(
+        operand,
+        Some(Expr::BinaryExpr(BinaryExpr {
+            op: Operator::Divide,
+            ..
+        }))
+    )
+}
+
 /// Counts each such division as an omission of the statement.
 pub(super) fn warn(plan: &LogicalPlan, table: &Table) -> Result<(), Error> {
     // The coordinates of a record begin with an underscore, and have fixed types.
@@ -56,6 +76,9 @@ pub(super) fn warn(plan: &LogicalPlan, table: &Table) -> Result<(), Error> {
         let expressions = node.expressions();
         for expression in &expressions {
             expression.apply(|part| {
+                if cuts_a_quotient(part) {
+                    return Ok(TreeNodeRecursion::Jump);
+                }
                 if let Expr::BinaryExpr(BinaryExpr {
                     left,
                     op: Operator::Divide,
@@ -66,7 +89,7 @@ pub(super) fn warn(plan: &LogicalPlan, table: &Table) -> Result<(), Error> {
                     && has_inferred_type(part, &inferred)
                 {
                     let kind =
-                        "divisions that drop the remainder only because no record has a fraction";
+                        "because no record has a fraction so far, divisions that drop the remainder";
                     table.omissions.add(&table.name, kind, 1, || {
                         "write `a::double / b` for the fraction, or `a // b` to drop it".to_owned()
                     });

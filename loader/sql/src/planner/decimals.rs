@@ -13,7 +13,10 @@ const ADDED_PLACES: i8 = 4;
 /// The places of a quotient, which leave 22 digits before the point.
 const PLACES: i8 = 16;
 /// The places up to which a product stays exact. With more, it would overflow at everyday sizes.
-const MAX_EXACT_PLACES: i8 = 20;
+const MAX_EXACT_PLACES: i8 = 18;
+
+/// The type of very large whole numbers, whose quotients need the digits before the point more than those after it.
+const HUGE: DataType = DataType::Decimal128(38, 0);
 
 /// Returns the number of places of a decimal or an integer.
 fn places(own: &DataType) -> Option<i8> {
@@ -32,7 +35,7 @@ pub(super) fn widened(
 ) -> Option<Expr> {
     let left_type = left.get_type(schema).ok()?;
     let right_type = right.get_type(schema).ok()?;
-    if left_type.is_integer() && right_type.is_integer() {
+    if (left_type.is_integer() && right_type.is_integer()) || left_type == HUGE {
         return None;
     }
 
@@ -59,8 +62,9 @@ pub(super) fn widened(
 pub(super) fn with_fine_mean(mut call: Expr, schema: &DFSchema) -> Expr {
     let fine = PLACES - ADDED_PLACES;
     if let Some(("avg" | "mean", [value])) = call_parts(&mut call)
-        && let Ok(DataType::Decimal128(_, places)) = value.get_type(schema)
+        && let Ok(own @ DataType::Decimal128(_, places)) = value.get_type(schema)
         && places < fine
+        && own != HUGE
     {
         *value = cast(value.clone(), DataType::Decimal128(38, fine));
     }

@@ -8,6 +8,7 @@ use datafusion::sql::sqlparser::keywords::Keyword;
 use datafusion::sql::sqlparser::tokenizer::{Span, Token, TokenWithSpan};
 use loader_rows::decode::is_number;
 
+use super::standard_forms::any_of;
 use super::template::{fill, text};
 use super::tokens::keyword;
 use crate::error::Error;
@@ -57,25 +58,49 @@ pub(super) fn places(tokens: &[TokenWithSpan]) -> Vec<Span> {
 
 /// Marks the numbers at these places that are tested for equality, so that `1.10` does not find the text `1.1`.
 pub(super) fn keep_spellings(syntax: &mut ast::Statement, places: &[Span]) {
-    let _never_breaks = ast::visit_expressions_mut(syntax, |expression| {
-        let Expr::BinaryOp {
-            left,
-            op: BinaryOperator::Eq | BinaryOperator::NotEq,
-            right,
-        } = expression
-        else {
-            return ControlFlow::<()>::Continue(());
-        };
-        for operand in [left, right] {
-            if let Expr::Value(value) = &**operand
-                && let Value::Number(digits, _) = &value.value
-                && places.contains(&value.span)
-                && let Ok(marked) = fill("as_parameter($1, $2)", &[*operand.clone(), text(digits)])
-            {
-                **operand = marked;
-            }
+    let marked = |operand: &Expr| match operand {
+        Expr::Value(value)
+            if let Value::Number(digits, _) = &value.value
+                && places.contains(&value.span) =>
+        {
+            fill("as_parameter($1, $2)", &[operand.clone(), text(digits)]).ok()
         }
-        ControlFlow::Continue(())
+        _ => None,
+    };
+    let mark = |operand: &Expr| marked(operand).unwrap_or_else(|| operand.clone());
+
+    let _never_breaks = ast::visit_expressions_mut(syntax, |expression| {
+        match expression {
+            Expr::BinaryOp {
+                left,
+                op: BinaryOperator::Eq | BinaryOperator::NotEq,
+                right,
+            } => {
+                for operand in [left, right] {
+                    if let Some(marked) = marked(operand) {
+                        **operand = marked;
+                    }
+                }
+            }
+            // Only the operator `=` knows the mark.
+            Expr::InList {
+                expr,
+                list,
+                negated,
+            } if list.iter().any(|item| marked(item).is_some()) => {
+                let tests = list
+                    .iter()
+                    .map(|item| fill("$1 = $2", &[*expr.clone(), mark(item)]));
+                if let Ok(any) = tests
+                    .collect::<Result<_, _>>()
+                    .and_then(|tests| any_of(tests, *negated))
+                {
+                    *expression = any;
+                }
+            }
+            _ => {}
+        }
+        ControlFlow::<()>::Continue(())
     });
 }
 

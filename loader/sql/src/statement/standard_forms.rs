@@ -1,10 +1,12 @@
 //! Translates the forms of standard SQL that `DataFusion` accepts, but gives another meaning.
 
+use std::ops::ControlFlow;
+
 use datafusion::sql::sqlparser::ast::{
-    BinaryOperator, CharacterLength, DataType, Expr, Function, Ident, Value,
+    self, BinaryOperator, CharacterLength, DataType, Expr, Function, Ident, Value,
 };
 
-use super::template::{fill, text, text_of};
+use super::template::{fill, is_among, text, text_of};
 use crate::error::Error;
 
 /// Returns the translation of an expression, if it needs one.
@@ -16,24 +18,10 @@ pub(super) fn translation(expression: &Expr) -> Option<Result<Expr, Error>> {
             pattern,
             escape_char,
         } => {
-            let template = if *negated {
-                "not regexp_like($1, $2)"
-            } else {
-                "regexp_like($1, $2)"
-            };
-            let Some(pattern) = text_of(pattern) else {
-                return Some(Err(Error::refused(
-                    "`similar to` takes only a pattern in quotes",
-                    "write regexp_like(x, PATTERN) with a regular expression",
-                )));
-            };
             let escape = escape_char
                 .as_ref()
                 .map_or(Some('\\'), |escape| first_character(escape));
-            Some(fill(
-                template,
-                &[*expr.clone(), text(similar_as_regex(pattern, escape))],
-            ))
+            Some(similar_to(expr, pattern, escape, *negated))
         }
         Expr::Like {
             pattern,
@@ -68,6 +56,26 @@ pub(super) fn translation(expression: &Expr) -> Option<Result<Expr, Error>> {
             data_type: DataType::Varchar(Some(CharacterLength::IntegerLength { length, .. })),
             ..
         } => Some(fill(&format!("left($1::text, {length})"), &[*expr.clone()])),
+        Expr::InList {
+            expr,
+            list,
+            negated,
+        } if let Expr::Tuple(row) = &**expr => row_in_list(row, list, *negated),
+        // `DataFusion` tries a list on no rows, where a `case` gives a constant, and then takes that for every row.
+        Expr::InList {
+            expr,
+            list,
+            negated,
+        } if list.iter().any(has_branches) => {
+            let tests = list
+                .iter()
+                .map(|item| fill("$1 = $2", &[*expr.clone(), item.clone()]));
+            Some(
+                tests
+                    .collect::<Result<_, _>>()
+                    .and_then(|tests| any_of(tests, *negated)),
+            )
+        }
         Expr::Function(call) if call.over.is_some() => deviation_in_window(call),
         Expr::BinaryOp { left, op, right } => match (&**left, &**right) {
             (Expr::Tuple(left), Expr::Tuple(right)) if left.len() == right.len() => {
@@ -77,6 +85,45 @@ pub(super) fn translation(expression: &Expr) -> Option<Result<Expr, Error>> {
         },
         _ => None,
     }
+}
+
+fn similar_to(
+    value: &Expr,
+    pattern: &Expr,
+    escape: Option<char>,
+    is_negated: bool,
+) -> Result<Expr, Error> {
+    let pattern = text_of(pattern).ok_or_else(|| {
+        Error::refused(
+            "`similar to` takes only a pattern in quotes",
+            "write regexp_like(x, PATTERN) with a regular expression",
+        )
+    })?;
+    let template = if is_negated {
+        "not regexp_like($1, $2)"
+    } else {
+        "regexp_like($1, $2)"
+    };
+    fill(
+        template,
+        &[value.clone(), text(similar_as_regex(pattern, escape))],
+    )
+}
+
+fn has_branches(item: &Expr) -> bool {
+    let found = ast::visit_expressions(item, |part| match part {
+        Expr::Case { .. } => ControlFlow::Break(()),
+        Expr::Function(call)
+            if is_among(
+                "coalesce nvl nvl2 ifnull",
+                &call.name.to_string().to_lowercase(),
+            ) =>
+        {
+            ControlFlow::Break(())
+        }
+        _ => ControlFlow::Continue(()),
+    });
+    found.is_break()
 }
 
 /// Takes the root itself, because rounding can leave a sliding frame with a variance below 0, whose root would be NaN.
@@ -120,6 +167,30 @@ fn compare_rows(
     }))
 }
 
+/// Tests a row against each row of a list.
+fn row_in_list(row: &[Expr], list: &[Expr], is_negated: bool) -> Option<Result<Expr, Error>> {
+    let equals = |other: &Expr| match other {
+        Expr::Tuple(other) if other.len() == row.len() => {
+            compare_rows(row, &BinaryOperator::Eq, other)
+        }
+        _ => None,
+    };
+    let tests: Vec<_> = list.iter().map(equals).collect::<Option<_>>()?;
+    let tests = tests.into_iter().collect::<Result<Vec<_>, _>>();
+    Some(tests.and_then(|tests| any_of(tests, is_negated)))
+}
+
+/// Joins tests by `or` in a balanced tree, so that a long list does not nest deeply.
+pub(super) fn any_of(mut tests: Vec<Expr>, is_negated: bool) -> Result<Expr, Error> {
+    while tests.len() > 1 {
+        let joined = tests
+            .chunks(2)
+            .map(|pair| fill(if pair.len() == 2 { "$1 or $2" } else { "$1" }, pair));
+        tests = joined.collect::<Result<_, _>>()?;
+    }
+    fill(if is_negated { "not $1" } else { "$1" }, &tests)
+}
+
 /// Respells a pattern of `like` for the backslash as its escape.
 fn with_backslashes(pattern: &str, escape: Option<char>) -> String {
     let mut respelled = String::new();
@@ -142,7 +213,7 @@ fn with_backslashes(pattern: &str, escape: Option<char>) -> String {
 /// Returns the regular expression for a pattern of `similar to`, which must match the whole text.
 fn similar_as_regex(pattern: &str, escape: Option<char>) -> String {
     let mut regex = "^(?s:".to_owned();
-    let mut is_in_class = false;
+    let mut open_brackets = 0_usize;
     let mut characters = pattern.chars();
     while let Some(character) = characters.next() {
         match character {
@@ -154,15 +225,28 @@ fn similar_as_regex(pattern: &str, escape: Option<char>) -> String {
                 regex.push(escaped);
             }
             '[' | ']' => {
-                is_in_class = character == '[';
+                open_brackets =
+                    open_brackets.saturating_add_signed(if character == '[' { 1 } else { -1 });
                 regex.push(character);
             }
-            '%' if !is_in_class => regex.push_str(".*"),
-            '_' if !is_in_class => regex.push('.'),
-            '.' | '^' | '$' if !is_in_class => regex.extend(['\\', character]),
+            '%' if open_brackets == 0 => regex.push_str(".*"),
+            '_' if open_brackets == 0 => regex.push('.'),
+            '.' | '^' | '$' if open_brackets == 0 => regex.extend(['\\', character]),
             '\\' => regex.push_str(r"\\"),
             _ => regex.push(character),
         }
     }
-    regex + ")$"
+
+    // The engine's classes of these names have only the letters of ASCII.
+    let letters = [
+        ("[:alpha:]", r"\p{Alphabetic}"),
+        ("[:alnum:]", r"\p{Alphabetic}0-9"),
+        ("[:upper:]", r"\p{Uppercase}"),
+        ("[:lower:]", r"\p{Lowercase}"),
+    ];
+    letters
+        .into_iter()
+        .fold(regex + ")$", |regex, (class, all)| {
+            regex.replace(class, all)
+        })
 }
