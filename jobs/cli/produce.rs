@@ -36,6 +36,7 @@ use self::rules::TopicRules;
 use self::sender::LineSender;
 use self::time::Unit;
 use self::transaction::TransactionArgs;
+use super::formats::JAVA_TYPES;
 use super::topics::{existing, topic_name};
 use super::{Brokers, out};
 use crate::failure::{Failure, Outcome};
@@ -65,6 +66,9 @@ pub(super) struct Produce {
     /// With `json` and `csv`: the field or path whose value is the record's key. Same keys go to the same partition.
     #[arg(long, value_name = "FIELD", conflicts_with = "key_separator")]
     key: Option<String>,
+    /// Write each key as Java's serializer for this type does. Default: as text.
+    #[arg(long, value_name = "TYPE", value_parser = JAVA_TYPES)]
+    key_format: Option<String>,
     /// With `lines`: text that separates key and value. Understands `\t`, `\0`, `\xHH` and `\\`.
     #[arg(long, value_name = "TEXT")]
     key_separator: Option<Separator>,

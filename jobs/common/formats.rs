@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use broker_client::ClientConfig;
 use broker_registry::client::{RegistryClient, RegistrySettings, Timeouts};
+use clap::builder::PossibleValuesParser;
 use clap::{Args, ValueEnum};
 use loader_job::failure::Failure;
 use loader_pipeline::decode::Envelope;
@@ -24,6 +25,9 @@ const FORMATS: [&str; 11] = [
     "text",
     "raw",
 ];
+
+/// The formats of keys that Java's serializers write.
+pub const JAVA_TYPES: [&str; 6] = ["short", "integer", "long", "float", "double", "uuid"];
 
 /// The arguments that say where schemas are.
 #[derive(Debug, Args)]
@@ -62,8 +66,8 @@ pub struct FormatArguments {
     /// The structure around each row [default: `init` and `sql` detect it].
     #[arg(long, value_parser = ["none", "connect", "debezium"])]
     envelope: Option<String>,
-    /// Decode the keys in this format.
-    #[arg(long, value_name = "FORMAT", value_parser = ["json", "avro", "protobuf", "text"])]
+    /// Decode the keys in this format. The types from `short` to `uuid` are those of Java's serializers.
+    #[arg(long, value_name = "FORMAT", value_parser = PossibleValuesParser::new(["json", "avro", "protobuf", "text"].iter().chain(&JAVA_TYPES)))]
     key_format: Option<String>,
     /// A regular expression for the whole line, whose named groups are the fields.
     #[arg(long, value_name = "REGEX")]

@@ -12,9 +12,10 @@ use loader_pipeline::decode::{
 };
 use loader_pipeline::job::RecordFormat;
 
-use crate::cli::Brokers;
 use crate::cli::formats::{self, FormatArguments};
+use crate::cli::{Brokers, warn};
 use crate::failure::Failure;
+use crate::text::counted;
 
 /// The number of topics whose schemas are kept.
 const MAX_TOPICS: usize = 100;
@@ -27,6 +28,7 @@ pub(super) struct RecordDecoder {
     registry: Option<RegistryClient>,
     /// By topic, because its subject decides the context of an id.
     decoders: BTreeMap<TopicName, BTreeMap<RecordPart, Decoder>>,
+    has_warned_of_key: bool,
 }
 
 impl RecordDecoder {
@@ -73,6 +75,7 @@ impl RecordDecoder {
             takes_any_language: is_framed && !is_avro,
             registry: registry.map(formats::registry_client),
             decoders: BTreeMap::new(),
+            has_warned_of_key: false,
         }))
     }
 
@@ -126,6 +129,21 @@ impl RecordDecoder {
             }
         }
         Ok(())
+    }
+
+    /// Warns of the first key that the stated serializer cannot have written.
+    pub(super) fn check_key(&mut self, record: &Record<'_>, place: impl FnOnce() -> String) {
+        if !self.has_warned_of_key
+            && let Some(ValueFormat::Scalar(format)) = self.formats.get(&RecordPart::Key)
+            && let Some(key) = record.key.filter(|key| format.decode(key).is_none())
+        {
+            self.has_warned_of_key = true;
+            warn(&format!(
+                "{}: the key of {} does not fit --key-format; such keys are shown as bytes",
+                place(),
+                counted(key.len() as u64, "byte")
+            ));
+        }
     }
 
     /// Returns one part of a record as JSON; `None` if it is null or is not decoded. An error is the reason that it is bad.

@@ -55,6 +55,17 @@ impl Filter {
                 || self.keys.iter().any(|key| record.key == Some(key)))
     }
 
+    /// Returns the end of a warning that nothing was selected.
+    pub(super) fn advice(&self) -> &'static str {
+        let is_integer = |key: &Vec<u8>| serde_json::from_slice::<i64>(key).is_ok();
+        match self.key_decoder.is_none() && self.keys.iter().any(is_integer) {
+            true => {
+                "; if Java wrote the keys as numbers, add `--key-format long` or `--key-format integer`"
+            }
+            false => "",
+        }
+    }
+
     /// Returns the start of a sentence that names the conditions.
     pub(super) const fn describe(&self) -> &'static str {
         match (&self.times, self.keys.is_empty()) {
@@ -72,6 +83,7 @@ fn is_key(wanted: &[u8], key: &Value) -> bool {
         .filter(|fields| fields.len() == 1)
         .and_then(|fields| fields.values().next());
     key.as_str().is_some_and(|text| text.as_bytes() == wanted)
-        || serde_json::from_slice::<Value>(wanted).is_ok_and(|json| json == *key)
+        || serde_json::from_slice::<Value>(wanted)
+            .is_ok_and(|json| json == *key || (key.is_f64() && json.as_f64() == key.as_f64()))
         || only_field.is_some_and(|value| is_key(wanted, value))
 }

@@ -137,8 +137,9 @@ impl Printer {
     pub(super) fn warn_if_all_are_excluded(&self, topics: &str) {
         if self.passed_over > 0 && !self.has_selected {
             let (reason, read) = (self.filter.describe(), counted(self.passed_over, "record"));
+            let advice = self.filter.advice();
             warn(&format!(
-                "nothing is selected in {topics}: {reason} the {read} read"
+                "nothing is selected in {topics}: {reason} the {read} read{advice}"
             ));
         }
     }
@@ -179,6 +180,11 @@ impl Printer {
         let PartitionRange {
             topic, partition, ..
         } = part;
+        let place = || format!("{topic}-{partition} at offset {}", record.offset);
+        if let Some(decoder) = &mut self.decoder {
+            decoder.check_key(record, place);
+        }
+
         let mut decode = |part| {
             self.decoder
                 .as_mut()
@@ -189,10 +195,7 @@ impl Printer {
         {
             Ok(decoded) => decoded,
             Err(reason) => {
-                warn(&format!(
-                    "{topic}-{partition} at offset {}: {reason}",
-                    record.offset
-                ));
+                warn(&format!("{}: {reason}", place()));
                 self.undecodable += 1;
                 return Ok(None);
             }

@@ -1,27 +1,13 @@
-//! Turns the rows of a table, as spreadsheets save it, into JSON objects.
-//!
-//! ```text
-//! bytes ─► rows: lines, joined inside quotes ─► layout: separator and header ─► columns: text, numbers or booleans
-//! ```
-//! The layout and the types come from the first rows. Whatever is ambiguous stays text or is refused, with the argument
-//! that decides it.
-
-mod columns;
-mod layout;
-mod rows;
-mod sample;
+//! The arguments of `--format csv`, and the lines that its reader is fed with.
 
 use clap::Args;
-use tokio::io::AsyncBufRead;
+use loader_pipeline::csv::{CsvError, CsvOptions, CsvReader, Lines, MAX_ROW_BYTES};
+use tokio::io::{AsyncBufRead, AsyncBufReadExt as _, AsyncReadExt as _};
 
-use self::columns::CsvColumn;
-use self::rows::{Row, RowReader};
 use super::input::BadLine;
 use crate::cli::formats::delimiter;
 use crate::cli::warn;
 use crate::failure::Failure;
-
-pub(super) use self::sample::{CsvColumns, CsvSample};
 
 /// The arguments of `--format csv`.
 #[derive(Debug, Clone, Args)]
@@ -61,113 +47,58 @@ impl CsvArguments {
             || self.decimal_mark.is_some()
             || !self.time_format.is_empty()
     }
-}
 
-pub(super) struct CsvReader {
-    rows: RowReader,
-    /// `None` for a column without a name, which must stay empty.
-    columns: Vec<Option<CsvColumn>>,
-    header: Vec<String>,
-    /// The lines whose rows are left out.
-    skipped: u64,
-    row_line: u64,
-}
-
-impl CsvReader {
-    /// Without `columns`, it takes their types from its own first rows.
-    pub(super) async fn open(
-        input: &mut (impl AsyncBufRead + Unpin),
-        arguments: &CsvArguments,
-        columns: Option<CsvColumns>,
-        skipped: u64,
-    ) -> Result<Self, Failure> {
-        let (rows, header) = layout::find(rows::first_lines(input).await?, arguments)?;
-        let CsvColumns(columns) = match columns {
-            Some(columns) => columns,
-            None => CsvSample::of(&rows, header.clone()).columns(arguments)?,
-        };
-        Ok(Self {
-            rows,
-            columns,
-            header,
-            skipped,
-            row_line: 0,
-        })
-    }
-
-    /// The number of the line on which the last row begins.
-    pub(super) const fn row_line(&self) -> u64 {
-        self.row_line
-    }
-
-    /// Reads the next row as JSON; false at the end of the input.
-    pub(super) async fn read_row(
-        &mut self,
-        input: &mut (impl AsyncBufRead + Unpin),
-        json: &mut Vec<u8>,
-    ) -> Result<bool, Failure> {
-        loop {
-            self.row_line = self.rows.next_line();
-            let row = match self.rows.next(input).await? {
-                None => return Ok(false),
-                Some(_) if self.row_line <= self.skipped => continue,
-                Some(row) => row.map_err(|bad| bad.at(self.row_line))?,
-            };
-            if is_header(&row, &self.header) {
-                warn(&format!(
-                    "line {} repeats the header, and is left out",
-                    row.line
-                ));
-            } else if row.filled() > 0 {
-                json.clear();
-                json.extend(
-                    self.row_as_json(&row)
-                        .map_err(|bad| bad.at(row.line))?
-                        .as_bytes(),
-                );
-                return Ok(true);
-            }
-        }
-    }
-
-    fn row_as_json(&mut self, row: &Row) -> Result<String, BadLine> {
-        let wanted = self
-            .columns
-            .iter()
-            .rposition(Option::is_some)
-            .map_or(0, |last| last + 1);
-        let found = row.cells.len();
-        let is_named = |index: usize| self.columns.get(index).is_some_and(Option::is_some);
-        if found < wanted
-            || row
-                .cells
-                .iter()
-                .enumerate()
-                .any(|(index, cell)| !cell.is_empty() && !is_named(index))
-        {
-            return Err(BadLine::new(
-                format!("has {found} cells that do not match the {wanted} names of the header"),
-                "quote the cells that contain the separator and remove footers, or give --delimiter or --header-line",
-            ));
-        }
-        let mut json = String::new();
-        for (column, cell) in self
-            .columns
-            .iter_mut()
-            .zip(&row.cells)
-            .filter_map(|(column, cell)| Some((column.as_mut()?, cell)))
-        {
-            json.push(if json.is_empty() { '{' } else { ',' });
-            column.put_member(cell, row.line, &mut json)?;
-        }
-        Ok(json + "}")
+    pub(super) fn options(&self) -> CsvOptions {
+        let mut options = CsvOptions::new(warn);
+        options.delimiter = self.delimiter;
+        options.header_line = self.header_line;
+        options.fields.clone_from(&self.fields);
+        options.nulls.clone_from(&self.null);
+        options.decimal_mark = self
+            .decimal_mark
+            .as_ref()
+            .and_then(|mark| mark.chars().next());
+        options.time_formats.clone_from(&self.time_format);
+        options
     }
 }
 
-fn is_header(row: &Row, header: &[String]) -> bool {
-    let cells = row
-        .cells
-        .iter()
-        .map(|cell| cell.trim_start_matches('\u{feff}').trim());
-    header.len() > 1 && cells.eq(header.iter().map(String::as_str))
+pub(super) fn refused(error: CsvError) -> Failure {
+    match error.line {
+        Some(line) => BadLine::new(error.problem, error.remedy).at(line),
+        None => Failure::usage(error.problem).try_this(error.remedy),
+    }
+}
+
+/// Reads the lines from which the layout and the types are judged.
+pub(super) async fn first_lines(input: &mut (impl AsyncBufRead + Unpin)) -> Result<Lines, Failure> {
+    let mut lines = Lines::beginning_with(input.fill_buf().await?);
+    while !lines.suffice_for_layout() {
+        read_line(input, &mut lines).await?;
+    }
+    Ok(lines)
+}
+
+/// Returns the next row as JSON; `None` at the end of the input.
+pub(super) async fn next_row(
+    input: &mut (impl AsyncBufRead + Unpin),
+    reader: &mut CsvReader,
+) -> Result<Option<String>, Failure> {
+    loop {
+        let row = reader.next_row().map_err(refused)?;
+        if row.is_some() || reader.lines().has_ended() {
+            return Ok(row);
+        }
+        read_line(input, reader.lines()).await?;
+    }
+}
+
+async fn read_line(
+    input: &mut (impl AsyncBufRead + Unpin),
+    lines: &mut Lines,
+) -> Result<(), Failure> {
+    let mut line = Vec::new();
+    let mut bounded = input.take(MAX_ROW_BYTES as u64);
+    bounded.read_until(lines.line_end(), &mut line).await?;
+    lines.push(line).map_err(refused)
 }

@@ -4,11 +4,12 @@ use std::convert::Infallible;
 use std::path::Path;
 use std::str::FromStr;
 
+use loader_pipeline::csv::{CsvColumns, CsvReader, CsvSample};
 use loader_pipeline::error::Exit;
 use serde_json::{Map, Value};
 use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, BufReader};
 
-use super::csv::{CsvArguments, CsvColumns, CsvReader, CsvSample};
+use super::csv::{self, CsvArguments};
 use super::files::read_failed;
 use crate::failure::Failure;
 use crate::text::shell_quoted;
@@ -138,9 +139,9 @@ impl Input {
         columns: Option<CsvColumns>,
         skipped: u64,
     ) -> Result<(), Failure> {
-        self.csv = Some(Box::new(
-            CsvReader::open(&mut self.reader, arguments, columns, skipped).await?,
-        ));
+        let lines = csv::first_lines(&mut self.reader).await?;
+        let reader = CsvReader::open(lines, arguments.options(), columns, skipped);
+        self.csv = Some(Box::new(reader.map_err(csv::refused)?));
         Ok(())
     }
 
@@ -150,7 +151,10 @@ impl Input {
         arguments: &CsvArguments,
         sample: &mut CsvSample,
     ) -> Result<(), Failure> {
-        sample.add(&mut self.reader, arguments).await
+        let lines = csv::first_lines(&mut self.reader).await?;
+        sample
+            .add(lines, &arguments.options())
+            .map_err(csv::refused)
     }
 
     /// Leaves out the first `lines` lines, however long they are.
@@ -171,10 +175,10 @@ impl Input {
 
     /// Reads a line without its end; false at the end of the input.
     pub(super) async fn read_line(&mut self, line: &mut Vec<u8>) -> Result<bool, Failure> {
-        if let Some(csv) = &mut self.csv {
-            let read = csv.read_row(&mut self.reader, line).await;
-            self.line_number = csv.row_line();
-            return read;
+        if let Some(table) = &mut self.csv {
+            let row = csv::next_row(&mut self.reader, table).await;
+            self.line_number = table.row_line();
+            return Ok(row?.map(|json| *line = json.into_bytes()).is_some());
         }
         self.line_number += 1;
         if !self.read_piece(line).await? {

@@ -6,12 +6,13 @@ use broker_common::saved_text::bytes_without_bom;
 use futures::TryStreamExt;
 use loader_job::Failure;
 use loader_job::text::counted;
+use loader_pipeline::csv::{CsvColumns, CsvSample};
 use loader_pipeline::decode::json::members;
 use logferry_common::stderr::warn;
 use serde::{Deserialize, Serialize};
 use tokio_util::io::StreamReader;
 
-use super::csv::{CsvArguments, CsvColumns, CsvSample};
+use super::csv::{self, CsvArguments};
 use super::files::{self, InputFile, read_failed};
 use super::input::{Input, PARQUET};
 
@@ -115,7 +116,7 @@ impl Lines {
                     .await;
                 sampled.map_err(|failure| failure.concerning(format!("in {}", file.uri())))?;
             }
-            self.csv_columns = Some(sample.columns(arguments)?);
+            self.csv_columns = Some(sample.columns(&arguments.options()).map_err(csv::refused)?);
         }
         self.csv = Some(arguments.clone());
         Ok(())

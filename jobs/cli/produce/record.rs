@@ -4,6 +4,7 @@ use broker_client::ProducerRecord;
 use broker_client::protocol::ids::TopicName;
 use bytes::Bytes;
 use loader_pipeline::decode::json;
+use loader_pipeline::job::RecordFormat;
 use serde::de::IgnoredAny;
 use serde_json::{Map, Value};
 
@@ -17,7 +18,33 @@ impl Produce {
         if self.format == InputFormat::Records {
             return self.replayed_record(topic, &line);
         }
+        let mut record = self.record_with_text_key(topic, line)?;
+        self.serialize_key(&mut record)?;
+        Ok(record)
+    }
 
+    /// Applies `--key-format` to a key that is text.
+    fn serialize_key(&self, record: &mut ProducerRecord) -> Result<(), BadLine> {
+        let Some((name, key)) = self.key_format.as_deref().zip(record.key.as_mut()) else {
+            return Ok(());
+        };
+        let text = String::from_utf8_lossy(key);
+        let bytes = RecordFormat::named(name).and_then(|format| format.scalar()?.encode(&text));
+        let misfit = || {
+            BadLine::new(
+                format!("has the key \"{text:.40}\", which is no {name}"),
+                "correct the line or --key-format",
+            )
+        };
+        *key = bytes.ok_or_else(misfit)?.into();
+        Ok(())
+    }
+
+    fn record_with_text_key(
+        &self,
+        topic: &TopicName,
+        line: Bytes,
+    ) -> Result<ProducerRecord, BadLine> {
         let separator = self.key_separator.as_ref();
         let (key, value) = match separator.and_then(|separator| separator.split(&line)) {
             Some((key, value)) => (Some(line.slice_ref(key)), line.slice_ref(value)),
@@ -51,6 +78,9 @@ impl Produce {
     fn replayed_record(&self, topic: &TopicName, line: &[u8]) -> Result<ProducerRecord, BadLine> {
         let printed = PrintedRecord::parse(line)?;
         let mut record = printed.record(topic)?;
+        if !printed.has_key_as_bytes() {
+            self.serialize_key(&mut record)?;
+        }
         record.partition = if self.keep_partitions {
             Some(printed.partition()?)
         } else {

@@ -71,6 +71,11 @@ impl<'a> PrintedRecord<'a> {
         Ok(record)
     }
 
+    pub(super) fn has_key_as_bytes(&self) -> bool {
+        self.field("key")
+            .is_some_and(|json| from_hex_object(&compact(json.as_bytes())).is_some())
+    }
+
     pub(super) fn partition(&self) -> Result<i32, BadLine> {
         let partition = self.field("partition").and_then(|json| json.parse().ok());
         partition.ok_or_else(|| {

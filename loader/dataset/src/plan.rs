@@ -146,6 +146,9 @@ impl Document for Plan {
                 plan.current.is_some() || plan.schema.operation
             }),
             ("export", |plan| plan.exported),
+            ("scalar-keys", |plan| {
+                matches!(plan.key_format, Some(ValueFormat::Scalar(_)))
+            }),
             ("copies", |plan| !plan.copies.is_empty()),
             ("bloom-filters", |plan| {
                 !plan.parquet.bloom_filters.is_empty()

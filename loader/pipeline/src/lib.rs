@@ -44,6 +44,8 @@ pub mod spill;
 #[cfg_attr(doc, doc(hidden))]
 pub mod tail;
 
+#[doc(hidden)]
+pub use loader_rows::csv;
 pub use loader_rows::{
     aliases, columns, decode, encode, filter, partitioner, privacy, quantity, rejected, transform,
     untaken,

@@ -7,7 +7,7 @@
 //! [`columns`] describes the columns, infers them from records and says how they may change.
 //! [`filter`] leaves records out, and [`privacy`] fields; [`aliases`] lets both follow a renamed field.
 //! [`untaken`] counts everything in the records that did not reach a column, and `field_counts` what did.
-//! `time_survey` finds the event time in sampled rows.
+//! `time_survey` finds the event time in sampled rows, and `csv` reads the tables that people save.
 //! For stored rows, `conform` gives them other columns, `erasure` finds values in them, `current` keeps one for each key,
 //! `merge` joins their columns with the rest column, `reshape` decodes that again, `sort` orders them,
 //! and `raw_records` turns them back into records.
@@ -26,6 +26,8 @@ pub mod column_change;
 pub mod columns;
 #[doc(hidden)]
 pub mod conform;
+#[doc(hidden)]
+pub mod csv;
 #[doc(hidden)]
 pub mod current;
 pub mod decode;

@@ -9,6 +9,8 @@ use datafusion::common::{DataFusionError, SchemaError};
 use loader_pipeline::error::{Error as LoadError, Exit};
 use loader_rows::columns::{OFFSET, REST, VALUE};
 
+use crate::type_names;
+
 /// The number of columns that a remedy lists.
 const MAX_LISTED_COLUMNS: usize = 40;
 /// The similarity, from 0 to 1, above which a name is suggested in place of another.
@@ -163,7 +165,13 @@ impl From<Error> for DataFusionError {
 impl From<DataFusionError> for Error {
     fn from(error: DataFusionError) -> Self {
         let root = error.find_root();
-        let message = one_line(root);
+        let message = match root {
+            // These name columns, and no types.
+            DataFusionError::SchemaError(..) | DataFusionError::SQL(..) => {
+                one_line(root, str::to_owned)
+            }
+            _ => one_line(root, type_names::in_sql),
+        };
         match root {
             DataFusionError::External(inner) => match inner.downcast_ref::<Self>() {
                 Some(own) => own.clone(),
@@ -256,13 +264,13 @@ fn is_io(error: &DataFusionError) -> bool {
 }
 
 /// Returns an error's text without its category, its advice for `DataFusion`'s developers, and line breaks.
-fn one_line(error: &DataFusionError) -> String {
+fn one_line(error: &DataFusionError, with_names: fn(&str) -> String) -> String {
     let message = match error {
         DataFusionError::Internal(message) => message.into(),
         other => other.message(),
     };
     let lines: Vec<&str> = message.lines().map(str::trim).collect();
-    let mut line = lines.join(" ");
+    let mut line = with_names(&lines.join(" "));
     line.drain(..line.find("No function matches").unwrap_or(0));
     // Some messages end in a dump of the engine's own structures.
     let dumps = [
@@ -277,6 +285,7 @@ fn one_line(error: &DataFusionError) -> String {
     .iter()
     .filter_map(|mark| line.find(mark));
     match dumps.min().and_then(|at| line.get(..=at)?.rsplit_once(' ')) {
+        Some((words, _)) if words.ends_with('.') => words.to_owned(),
         Some((words, _)) => format!("{words} …"),
         None => line,
     }
@@ -293,9 +302,9 @@ pub(crate) fn no_time(value: &str) -> Error {
 fn failed_on_values(message: &str) -> Error {
     let remedy = if message.contains("Error parsing timestamp") {
         "write a time with its seconds, as '2026-11-30 13:00:00'; `try_cast` gives null for other text"
-    } else if message.contains("to value of Date32") {
+    } else if message.contains("to value of date") {
         "give the pattern, as in to_date(x, '%b %d %Y'); `try_cast` gives null for other text"
-    } else if message.contains("not supported for Null") {
+    } else if message.contains("not supported for null") {
         "give the null a type, as in `null::double`"
     } else {
         "leave such values out with `where`, `try_cast` or `nullif`; cast integers that overflow to double"

@@ -41,6 +41,7 @@ mod stream;
 mod table;
 mod text_kinds;
 mod times;
+mod type_names;
 mod zoned_results;
 
 pub use answer::Answer;

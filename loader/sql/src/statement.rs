@@ -32,6 +32,7 @@ pub(crate) use self::functions::translated_names;
 use self::limits::{MAX_NESTING, too_complex};
 pub(crate) use self::mentions::{Mentions, Selection};
 pub(crate) use self::names::resolve_name;
+pub(crate) use self::parameters::is_long_id;
 use self::rewriter::Rewriter;
 pub(crate) use self::rewriter::{WINDOW_BOUNDS, argument_of_newest};
 pub(crate) use self::template::is_among;

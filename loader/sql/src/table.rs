@@ -179,7 +179,7 @@ impl Table {
         omissions: &Arc<Omissions>,
     ) -> Result<Self, Error> {
         let ((schema, rows), has_inferred_types) =
-            local_file::read(path, max_bytes, &options.time_zone)?;
+            local_file::read(path, max_bytes, &options.time_zone, &omissions.observer)?;
         Ok(Self {
             fields: Arc::new(RecordFields::new(
                 name,

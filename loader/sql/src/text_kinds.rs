@@ -30,6 +30,8 @@ enum Origin {
     Name(String),
     Kind(TextKind),
     FromUnixtime,
+    /// A field of JSON in which the sample has found a number without quotes.
+    JsonNumbers,
 }
 
 #[derive(Debug, Default)]
@@ -196,7 +198,7 @@ impl TextKinds {
                 match origin {
                     Origin::Name(name) => _ = known.asked.entry(name).or_insert(false),
                     Origin::Kind(kind) => own.push(kind),
-                    Origin::FromUnixtime => {}
+                    Origin::FromUnixtime | Origin::JsonNumbers => {}
                 }
             }
             kinds.extend(if own.is_empty() {
@@ -213,6 +215,11 @@ impl TextKinds {
         self.0.lock().trace(value).contains(&Origin::FromUnixtime)
     }
 
+    /// Returns true if some sampled values are numbers, and most are no times.
+    pub(crate) fn has_json_numbers(&self, value: &Expr) -> bool {
+        !self.of([value]).has_times() && self.0.lock().trace(value).contains(&Origin::JsonNumbers)
+    }
+
     /// Samples the fields that were asked for. Returns true if the statement must be planned again.
     pub(crate) async fn learn(&self, tables: &[Table]) -> bool {
         let (mut fields, mut containers) = (BTreeSet::new(), BTreeSet::new());
@@ -226,8 +233,8 @@ impl TextKinds {
             }
         }
         for table in tables {
-            for (name, kind) in sample::kinds_in(table, &fields, &containers).await {
-                self.0.lock().add(&name, Origin::Kind(kind));
+            for (name, origin) in sample::kinds_in(table, &fields, &containers).await {
+                self.0.lock().add(&name, origin);
             }
         }
         std::mem::take(&mut self.0.lock().has_changed)

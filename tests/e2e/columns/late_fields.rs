@@ -28,6 +28,21 @@ fn a_load_that_sees_only_the_first_value_chooses_a_type_for_the_later_ones() {
     );
 }
 
+#[test]
+fn a_field_that_is_named_like_the_key_is_kept_in_the_rest_column() {
+    let record = r#"{"id":1,"@key":"a","@key.id":2}"#;
+    let (broker, job) = initialised(&[record]);
+    for _ in 0..2 {
+        broker.add(&[record; 50]);
+        job.load().expect(0);
+        assert!(is_healthy(&job));
+    }
+    assert_eq!(
+        job.select("_rest")[0],
+        json!([r#"{"@key":"a","@key.id":2}"#])
+    );
+}
+
 /// Adds a run whose samples miss its 500 records with `batch`.
 fn add_large_run(broker: &OurBroker) {
     broker.add(&vec![r#"{"id":2}"#; 10_000]);

@@ -6,7 +6,7 @@ use std::process::Command;
 use serde_json::json;
 use tempfile::NamedTempFile;
 
-use super::{fails, rows, sql};
+use super::{fails, printed, rows, rows_of, sql};
 use crate::harness::OurBroker;
 
 const JOIN: &str = "select city, rate, active from t join f using (zip)";
@@ -101,12 +101,51 @@ fn separators_of_thousands_follow_the_decimal_mark() {
 }
 
 #[test]
+fn a_title_and_a_row_of_totals_are_left_out_and_named() {
+    let (fixture, sum) = (Fixture::new(), "select count(*), sum(qty) from f");
+    for (file, expected, warning) in [
+        (
+            "region,qty\nnorth,5\nsouth,7\nTotal,12\n",
+            [2, 12],
+            "line 4 has the totals",
+        ),
+        (
+            "Sales\n\nregion,qty\nnorth,5\nsouth,7\n",
+            [2, 12],
+            "line 1 is taken for a title",
+        ),
+        (
+            "region,qty\nnorth,5\nregion,qty\nsouth,7\n",
+            [2, 12],
+            "line 3 repeats the header",
+        ),
+        (
+            "firm,qty\nShell,5\nTotal,7\n",
+            [2, 12],
+            "read like any other row",
+        ),
+        (
+            "region,qty,note\nnorth,5\nsouth,7,x\n",
+            [2, 12],
+            "line 2 has fewer cells",
+        ),
+        ("2025,2026,qty\n1,2,5\n3,x,7\n", [2, 12], "line 3 has \"x\""),
+    ] {
+        let (output, warnings) = printed(fixture.query(file, &[], sum));
+        assert_eq!(rows_of(output.as_bytes()), json!([expected]), "{file}");
+        assert!(warnings.contains(warning), "{file}: {warnings}");
+    }
+}
+
+#[test]
 fn a_broken_file_is_refused_and_a_statement_opens_none() {
     let fixture = Fixture::new();
     for (content, cause) in [
         ("", "no columns"),
-        ("a,b\n1,2,3\n", "row 2 has more cells"),
-        ("a,b\n1,\"x\n2,y\n", "quote is not closed"),
+        ("a,b\n1,2,3\n", "line 2 has 3 cells"),
+        ("a,b\n1,\"x\n2,y\n", "are not closed"),
+        ("north,5\nsouth,7\n", "may not be a header"),
+        ("a,b\n1,2\nexported today\n", "remove footers"),
         ("{}\n{\"a\":", "line 2"),
         ("PK\u{3}\u{4}\0", "workbook"),
         ("PAR1 cut", "Parquet"),

@@ -6,6 +6,7 @@ mod fields;
 mod flights;
 mod generated;
 mod intervals;
+mod java_keys;
 mod kills;
 mod live;
 mod local_files;

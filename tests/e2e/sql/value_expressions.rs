@@ -158,17 +158,52 @@ fn a_parameter_finds_only_its_own_spelling_in_text() {
 }
 
 #[test]
-fn a_percentile_of_mixed_values_takes_the_numbers_and_counts_the_others() {
+fn aggregates_of_mixed_values_take_the_numbers_and_count_the_others() {
     let latencies = [json!(95), json!(900), json!(1200), json!("timeout")];
     let broker = OurBroker::holding(&latencies.map(|ms| json!({"ms": ms})));
-    let (rows, warnings) = on_topic(
-        &broker,
-        &[],
-        "select percentile_cont(0.5) within group (order by ms) from t",
-    );
-    assert_eq!(rows, json!([[900.0]]));
-    assert!(
-        warnings.contains("no numbers, taken as null: 1"),
-        "{warnings}"
-    );
+    for (aggregate, expected) in [
+        ("percentile_cont(0.5) within group (order by ms)", 900.0),
+        ("min(ms)", 95.0),
+        ("max(ms)", 1200.0),
+        ("sum(ms)", 2195.0),
+    ] {
+        let (rows, warnings) = on_topic(&broker, &[], &format!("select {aggregate} from t"));
+        assert_eq!(rows, json!([[expected]]));
+        assert!(
+            warnings.contains("no numbers, taken as null: 1"),
+            "{warnings}"
+        );
+    }
+}
+
+#[test]
+fn an_id_beyond_64_bits_does_not_find_its_neighbours() {
+    let id = |last| format!("12345678901234567890123{last}");
+    let broker = OurBroker::holding(&[4, 5].map(|n| format!(r#"{{"id":{},"n":{n}}}"#, id(n))));
+    let parameter = format!("--param=id={}", id(5));
+    for (options, test) in [
+        (&[&*parameter][..], "id = $id".to_owned()),
+        (&[], format!("id in ({})", id(5))),
+    ] {
+        let (rows, _) = on_topic(&broker, options, &format!("select n from t where {test}"));
+        assert_eq!(rows, json!([[5]]));
+    }
+}
+
+#[test]
+fn messages_name_types_as_statements_do() {
+    let broker = OurBroker::holding(&[json!({"text": "a", "list": [1], "box": {"a": 1}})]);
+    for (expression, code, message) in [
+        ("text::int", 65, "to value of integer type"),
+        ("list = 1", 2, "list = bigint"),
+        ("box + 1", 2, "struct + bigint"),
+        ("_timestamp * 2", 2, "timestamp * bigint"),
+        ("abs(list)", 2, "abs(list)"),
+    ] {
+        fails(
+            sql(&broker.address, &[], &format!("select {expression} from t")),
+            code,
+            &[message],
+        );
+    }
 }

@@ -10,8 +10,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::columns::{TableSchema, is_of_key};
 use crate::decode::{
-    Envelope, Language, LineFormat, LineSyntax, LogFormat, ProtobufFormat, SchemaBundle,
-    ValueFormat,
+    Envelope, Language, LineFormat, LineSyntax, LogFormat, ProtobufFormat, ScalarFormat,
+    SchemaBundle, ValueFormat,
 };
 use crate::filter::Condition;
 use crate::transform::{BadRecordPolicy, PolicyProblem, RecordPolicy, TombstonePolicy};
@@ -135,6 +135,18 @@ pub enum RecordFormat {
     Syslog,
     /// One message of syslog by RFC 3164.
     BsdSyslog,
+    /// A key from Java's `ShortSerializer`.
+    Short,
+    /// A key from Java's `IntegerSerializer`.
+    Integer,
+    /// A key from Java's `LongSerializer`.
+    Long,
+    /// A key from Java's `FloatSerializer`.
+    Float,
+    /// A key from Java's `DoubleSerializer`.
+    Double,
+    /// A key from Java's `UUIDSerializer`, or a UUID of 16 bytes.
+    Uuid,
 }
 
 impl RecordFormat {
@@ -145,6 +157,20 @@ impl RecordFormat {
             Self::Json => Some(Language::Json),
             Self::Avro => Some(Language::Avro),
             Self::Protobuf => Some(Language::Protobuf),
+            _ => None,
+        }
+    }
+
+    /// Returns the kind of value, for a format that only keys can have.
+    #[must_use]
+    pub const fn scalar(self) -> Option<ScalarFormat> {
+        match self {
+            Self::Short => Some(ScalarFormat::Short),
+            Self::Integer => Some(ScalarFormat::Integer),
+            Self::Long => Some(ScalarFormat::Long),
+            Self::Float => Some(ScalarFormat::Float),
+            Self::Double => Some(ScalarFormat::Double),
+            Self::Uuid => Some(ScalarFormat::Uuid),
             _ => None,
         }
     }
@@ -270,7 +296,6 @@ impl RecordsConfig {
                 ValueFormat::Protobuf(protobuf)
             }
             RecordFormat::Text => ValueFormat::Text,
-            RecordFormat::Raw => ValueFormat::Raw,
             RecordFormat::Csv => lines(LineSyntax::delimited(
                 self.delimiter.unwrap_or(','),
                 self.fields.clone(),
@@ -282,6 +307,7 @@ impl RecordsConfig {
             RecordFormat::CombinedLog => lines(LineSyntax::Log(LogFormat::CombinedLog)),
             RecordFormat::Syslog => lines(LineSyntax::Log(LogFormat::Syslog)),
             RecordFormat::BsdSyslog => lines(LineSyntax::Log(LogFormat::BsdSyslog)),
+            other => other.scalar().map_or(ValueFormat::Raw, ValueFormat::Scalar),
         };
         format.inside(self.envelope.unwrap_or(Envelope::None))
     }
@@ -419,10 +445,17 @@ impl RecordsConfig {
             ),
             (
                 !matches!(
-                    (self.key_format, registry),
+                    (
+                        self.key_format.filter(|keys| keys.scalar().is_none()),
+                        registry
+                    ),
                     (None | Some(Json | Text), _) | (Some(Avro | Protobuf), Some(_))
                 ),
-                "`records.key_format` is \"json\" or \"text\", or with `source.registry` \"avro\" or \"protobuf\"",
+                "`records.key_format` is \"json\", \"text\" or a Java type such as \"long\", or with `source.registry` \"avro\" or \"protobuf\"",
+            ),
+            (
+                format.scalar().is_some(),
+                "`records.format` cannot be one of Java's types; they belong in `records.key_format`",
             ),
             (
                 self.key_format.is_none() && filtered.clone().any(is_of_key),

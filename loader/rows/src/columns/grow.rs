@@ -2,7 +2,7 @@
 
 use std::collections::{HashMap, HashSet};
 
-use super::{COORDINATES, Column, ColumnType, PathLayout, Sampler, TableSchema};
+use super::{COORDINATES, Column, ColumnType, PathLayout, Sampler, TableSchema, is_of_key};
 use crate::field_counts::{fields, is_within};
 
 /// The rest column of an inferred schema.
@@ -73,10 +73,14 @@ impl TableSchema {
         sampler: &Sampler,
         partition_keys: impl IntoIterator<Item = &'k str>,
     ) -> Self {
-        let Some(guessed) = sampler.guesses() else {
-            return self.grown_by(sampler.columns(), partition_keys);
-        };
-        self.grown_with_paths(guessed, partition_keys)
+        let mut new = sampler
+            .guesses()
+            .unwrap_or_else(|| Self::new(sampler.columns()));
+
+        // A column with this field would read the record's key, so the value stays in the rest column.
+        new.columns.retain(|column| !is_of_key(column.json_key()));
+        new.paths.retain(|path| !is_of_key(path));
+        self.grown_with_paths(new, partition_keys)
     }
 
     /// Like [`Self::grown_by`] for the columns of `new`, some of which read paths.

@@ -19,7 +19,7 @@ use broker_schema::{Language, ParsedSchema};
 
 use super::envelope::EnvelopeReader;
 use super::lines::{Cells, LineReader};
-use super::{FoundSchema, Refusal, UnusableFormat, ValueFormat};
+use super::{FoundSchema, Refusal, ScalarFormat, UnusableFormat, ValueFormat};
 
 /// The number of writer schemas that a reader keeps.
 const MAX_KNOWN_SCHEMAS: usize = 2_000;
@@ -116,6 +116,8 @@ enum Encoding {
     },
     BareProtobuf(Arc<protobuf::Schema>, MessageId),
     Lines(Box<LineReader>),
+    /// The text is the JSON of the last value.
+    Scalar(ScalarFormat, String),
     Text,
     Raw,
 }
@@ -253,6 +255,7 @@ impl ContentReader {
                 }
             }
             ValueFormat::Lines(lines) => Encoding::Lines(Box::new(LineReader::new(lines)?)),
+            ValueFormat::Scalar(format) => Encoding::Scalar(*format, String::new()),
             ValueFormat::Text => Encoding::Text,
             ValueFormat::Raw => Encoding::Raw,
             ValueFormat::Enveloped { envelope, inner } => {
@@ -345,6 +348,10 @@ impl ContentReader {
                     .split(utf8(payload.bytes)?, payload.timestamp_ms)
                     .map_err(Refusal::bad)?,
             ),
+            Encoding::Scalar(format, json) => {
+                format.print(payload.bytes, json);
+                Content::Json(json.as_bytes(), None)
+            }
             Encoding::Text => Content::Text(utf8(payload.bytes)?),
             Encoding::Raw => Content::Raw(payload.bytes),
         };

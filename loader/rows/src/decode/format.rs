@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
 use super::envelope::SOURCE_TIME;
-use super::{Envelope, LineFormat, LineSyntax, LogFormat};
+use super::{Envelope, LineFormat, LineSyntax, LogFormat, ScalarFormat};
 use crate::ReportedType;
 use crate::columns::{Column, ColumnType, TableSchema, VALUE, is_of_key};
 
@@ -51,6 +51,8 @@ pub enum ValueFormat {
         /// The format of the whole record: JSON, Avro or Protobuf.
         inner: Box<Self>,
     },
+    /// One number or UUID. Only keys have this format.
+    Scalar(ScalarFormat),
 }
 
 /// The way in which Protobuf records name their type.

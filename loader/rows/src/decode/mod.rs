@@ -30,6 +30,7 @@ mod object;
 mod plain_members;
 mod protobuf;
 mod rows;
+mod scalar;
 mod scanning;
 mod shadowed;
 pub(crate) mod time;
@@ -77,6 +78,7 @@ pub(crate) use self::leniency::NON_FINITE;
 pub use self::lines::{DelimitedCell, DelimitedSplitter, QuoteError, is_number, to_iso};
 pub use self::lines::{LineFormat, LineSyntax, LogFormat};
 pub(crate) use self::lines::{compile_pattern, is_address};
+pub use self::scalar::ScalarFormat;
 #[doc(hidden)]
 pub use self::time_spellings::{IsoTime, epoch_unit};
 

@@ -14,7 +14,7 @@ use super::time_text::is_text;
 use super::value_functions::ValueFunction;
 use super::{TypedPlanner, decimals};
 use crate::json::JSON;
-use crate::statement::Conversion;
+use crate::statement::{Conversion, is_long_id};
 
 /// The note on a number that has the spelling which a parameter gave it.
 pub(super) const PARAMETER_TEXT: &str = "parameter";
@@ -54,6 +54,13 @@ fn decimal_literal(literal: &Expr) -> Option<Expr> {
     )))
 }
 
+fn spelling_of(number: &Expr) -> Option<&str> {
+    match number {
+        Expr::Literal(_, Some(notes)) => notes.inner().get(PARAMETER_TEXT).map(String::as_str),
+        _ => None,
+    }
+}
+
 impl TypedPlanner {
     /// Converts `value` to what the operator needs beside `other`.
     fn operand(
@@ -68,10 +75,9 @@ impl TypedPlanner {
         if let Some(time) = self.time_operand(operator, (value, own), (other, others), schema)? {
             return Ok(time);
         }
-        if let Expr::Literal(number, Some(notes)) = value
-            && let Some(spelling) = notes.inner().get(PARAMETER_TEXT)
-        {
-            return Ok(if *others == DataType::Utf8 {
+        if let Some((number, spelling)) = value.as_literal().zip(spelling_of(value)) {
+            let is_text = *others == DataType::Utf8 || (*others == JSON && is_long_id(spelling));
+            return Ok(if is_text {
                 lit(spelling)
             } else {
                 lit(number.clone())
@@ -84,6 +90,7 @@ impl TypedPlanner {
             }
             &JSON if is_arithmetic => Conversion::Number,
             // The parameter becomes text instead.
+            &JSON if spelling_of(other).is_some_and(is_long_id) => Conversion::Text,
             DataType::Utf8 if matches!(other, Expr::Literal(_, Some(_))) => {
                 return Ok(value.clone());
             }

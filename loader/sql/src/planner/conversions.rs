@@ -101,6 +101,10 @@ impl TypedPlanner {
             }
             (C::Number, JSON | T::Utf8) => call(F::Number(omissions)),
             (C::Truth, JSON) => call(F::Truth(omissions)),
+            (C::Extreme, JSON) if self.text_kinds.has_json_numbers(&value) => {
+                call(F::Number(omissions))
+            }
+            (C::Extreme, _) => self.convert(C::Ordered, value, second, schema)?,
             (C::Ordered, JSON) => call(F::Ordered(omissions)),
             (C::JsonType, _) => call(F::JsonType),
             (C::Length, JSON) => call(F::Length),

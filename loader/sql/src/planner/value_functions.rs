@@ -18,6 +18,7 @@ use loader_rows::decode::json::{elements, members, string_of};
 use crate::error::Error;
 use crate::json::{self, JSON};
 use crate::observer::Omissions;
+use crate::statement::is_long_id;
 
 #[derive(Debug)]
 pub(super) enum ValueFunction {
@@ -131,7 +132,7 @@ impl ValueFunction {
             }
             Self::Number(omissions) => {
                 let numbers = Float64Array::from_iter(texts().map(|text| number(&text?)));
-                count_rounded(&numbers, omissions);
+                count_rounded(&numbers, values, omissions);
                 counted(
                     omissions,
                     "values that are no numbers, taken as null",
@@ -176,17 +177,21 @@ impl ValueFunction {
     }
 }
 
-/// Warns of the numbers that have the size of an id of 64 bits.
-fn count_rounded(numbers: &Float64Array, omissions: &Omissions) {
-    let rounded = numbers
+/// Warns of the numbers that have the size of an id of 64 bits, and of longer integers.
+fn count_rounded(numbers: &Float64Array, texts: &LargeStringArray, omissions: &Omissions) {
+    let both = numbers
         .iter()
-        .flatten()
-        .filter(|number| (9.007_199_254_740_992e15..2e19).contains(&number.abs()));
+        .zip(texts)
+        .filter_map(|(number, text)| number.zip(text));
+    let rounded = both.filter(|(number, text)| {
+        (9.007_199_254_740_992e15..2e19).contains(&number.abs())
+            || (*number >= 2e19 && is_long_id(text))
+    });
     omissions.note(
         "the statement",
         "numbers that may be rounded to fit a float",
         rounded.count() as u64,
-        || "write `x::bigint`".to_owned(),
+        || "write `x::bigint`, or for more than 18 digits `x::decimal(38, 0)`".to_owned(),
     );
 }
 

@@ -21,8 +21,10 @@ pub(crate) enum Conversion {
     Truth,
     /// JSON becomes a value of the kind of the second operand.
     Like,
-    /// JSON becomes text for `min` and `max`, and its numbers are counted.
+    /// JSON becomes text that is compared, and its numbers are counted.
     Ordered,
+    /// For `min` and `max`, JSON becomes a number if its field has numbers, and is otherwise `Ordered`.
+    Extreme,
     /// Text, JSON and numbers become an instant.
     Time,
     /// An instant or a number becomes the time on its zone's clock. The second operand is true within `try_cast`.
@@ -77,7 +79,8 @@ pub(crate) enum Conversion {
     PlainZero,
 }
 
-const NAMES: [(&str, Conversion); 31] = [
+const NAMES: [(&str, Conversion); 32] = [
+    ("as_extreme", Conversion::Extreme),
     ("as_plain_zero", Conversion::PlainZero),
     ("as_parameter", Conversion::Parameter),
     ("as_places", Conversion::Places),
@@ -136,6 +139,7 @@ impl Conversion {
                 | Self::Truth
                 | Self::Like
                 | Self::Ordered
+                | Self::Extreme
                 | Self::Time
                 | Self::Local
                 | Self::Date
@@ -436,7 +440,7 @@ fn mark_arguments(name: &str, call: &mut Function) {
             ("round", 1) if is_constant(operand) => Conversion::Places,
             _ if is_constant(operand) => continue,
             ("to_date", 0) => Conversion::Local,
-            ("min" | "max", 0) => Conversion::Ordered,
+            ("min" | "max", 0) => Conversion::Extreme,
             ("bool_and" | "bool_or", 0) => Conversion::Truth,
             ("unnest" | "cardinality" | "array_length", 0) => Conversion::List,
             (_, 0) if is_among(super::tokens::TAKE_LAMBDAS, name) => Conversion::List,

@@ -56,12 +56,18 @@ pub(super) fn places(tokens: &[TokenWithSpan]) -> Vec<Span> {
     parameters.map(|token| token.span).collect()
 }
 
+/// Returns true for a whole number that `bigint` cannot hold.
+pub(crate) fn is_long_id(spelling: &str) -> bool {
+    spelling.bytes().all(|byte| byte.is_ascii_digit()) && spelling.parse::<i64>().is_err()
+}
+
 /// Marks the numbers at these places that are tested for equality, so that `1.10` does not find the text `1.1`.
+/// Marks long ids wherever they come from, because a float would make them equal to their neighbours.
 pub(super) fn keep_spellings(syntax: &mut ast::Statement, places: &[Span]) {
     let marked = |operand: &Expr| match operand {
         Expr::Value(value)
             if let Value::Number(digits, _) = &value.value
-                && places.contains(&value.span) =>
+                && (places.contains(&value.span) || is_long_id(digits)) =>
         {
             fill("as_parameter($1, $2)", &[operand.clone(), text(digits)]).ok()
         }

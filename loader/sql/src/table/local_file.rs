@@ -1,7 +1,5 @@
 //! Reads a local file of CSV, JSON or Parquet into memory. Its content decides the format.
 
-mod delimited;
-
 use std::borrow::Cow;
 use std::collections::HashMap;
 use std::fs::File;
@@ -14,6 +12,7 @@ use datafusion::arrow::array::{RecordBatch, UInt64Array, new_null_array};
 use datafusion::arrow::compute::{cast, take_record_batch};
 use datafusion::arrow::datatypes::{DataType, Field, Schema, SchemaRef};
 use encoding_rs::{Encoding, UTF_8, WINDOWS_1252};
+use loader_rows::csv::{self, CsvError, CsvOptions};
 use loader_rows::decode::json::{elements, members};
 use parquet::arrow::arrow_reader::{ArrowReaderOptions, ParquetRecordBatchReaderBuilder};
 use serde_json::value::RawValue;
@@ -22,6 +21,7 @@ use super::merge::ColumnMerge;
 use super::types;
 use crate::error::Error;
 use crate::json::JSON;
+use crate::observer::Observer;
 use crate::statement::Mentions;
 
 const BATCH_ROWS: usize = 4_096;
@@ -39,17 +39,30 @@ struct TooLarge;
 type Rows = (SchemaRef, Vec<RecordBatch>);
 
 /// Returns the rows, and true if their types are inferred.
-pub(super) fn read(path: &Path, max_bytes: usize, zone: &str) -> Result<(Rows, bool), Error> {
-    rows_of(path, max_bytes, zone).map_err(|cause| {
-        let remedy = match cause.is::<TooLarge>() {
-            true => "raise --memory",
-            false => FORMATS,
+pub(super) fn read(
+    path: &Path,
+    max_bytes: usize,
+    zone: &str,
+    observer: &Arc<dyn Observer>,
+) -> Result<(Rows, bool), Error> {
+    let (observer, name) = (Arc::clone(observer), path.display().to_string());
+    let options = CsvOptions::new(move |text| observer.warn(&format!("{name}: {text}")));
+    rows_of(path, max_bytes, zone, options).map_err(|cause| {
+        let remedy = match cause.downcast_ref::<CsvError>() {
+            Some(error) => error.remedy,
+            None if cause.is::<TooLarge>() => "raise --memory",
+            None => FORMATS,
         };
         Error::refused(format!("cannot read {}: {cause}", path.display()), remedy)
     })
 }
 
-fn rows_of(path: &Path, max_bytes: usize, zone: &str) -> Result<(Rows, bool), Cause> {
+fn rows_of(
+    path: &Path,
+    max_bytes: usize,
+    zone: &str,
+    options: CsvOptions,
+) -> Result<(Rows, bool), Cause> {
     let mut bytes = Vec::new();
     File::open(path)?
         .take(max_bytes as u64)
@@ -62,7 +75,7 @@ fn rows_of(path: &Path, max_bytes: usize, zone: &str) -> Result<(Rows, bool), Ca
     let text = decoded(&bytes)?;
     let columns = match text.trim_start().starts_with(['{', '[']) {
         true => json_columns(&text, max_values)?,
-        false => delimited::columns(&text, max_values)?,
+        false => csv_columns(&text, max_values, options)?,
     };
     if columns.is_empty() {
         return Err("it has no columns".into());
@@ -128,6 +141,25 @@ fn of_parquet(bytes: Bytes, max_bytes: usize, zone: &str) -> Result<Rows, Cause>
 
 /// A column's name, and the JSON of its values.
 type JsonColumn<'a> = (String, Vec<Option<Cow<'a, str>>>);
+
+fn csv_columns(
+    text: &str,
+    max_values: usize,
+    options: CsvOptions,
+) -> Result<Vec<JsonColumn<'static>>, Cause> {
+    // Each value is held twice: as a cell and as JSON.
+    let columns = csv::read_whole(text, max_values / 2, options)?.ok_or(TooLarge)?;
+    let owned = |values: Vec<Option<String>>| {
+        values
+            .into_iter()
+            .map(|json| json.map(Cow::Owned))
+            .collect()
+    };
+    Ok(columns
+        .into_iter()
+        .map(|(name, values)| (name, owned(values)))
+        .collect())
+}
 
 /// Reads objects that follow each other, or that are in an array.
 fn json_columns(text: &str, max_values: usize) -> Result<Vec<JsonColumn<'_>>, Cause> {

@@ -8,6 +8,7 @@ use futures::TryStreamExt as _;
 use loader_rows::decode::json::{elements, members, string_of};
 use loader_rows::decode::{IsoTime, is_number};
 
+use super::Origin;
 use crate::error::Error;
 use crate::json;
 use crate::table::{Table, TableScan};
@@ -61,10 +62,11 @@ pub(super) async fn kinds_in(
     table: &Table,
     fields: &BTreeSet<String>,
     containers: &BTreeSet<String>,
-) -> Vec<(String, TextKind)> {
+) -> Vec<(String, Origin)> {
     let mut sample = Sample {
         fields,
         values: BTreeMap::new(),
+        with_numbers: BTreeSet::new(),
     };
     let columns = table.columns_where(|column| {
         containers.contains(column.name()) || sample.wanted_in(column, column.name()) > 0
@@ -75,10 +77,12 @@ pub(super) async fn kinds_in(
     {
         tracing::debug!(%error, "cannot sample text");
     }
-    sample
-        .values
-        .into_iter()
-        .filter_map(|(mut path, values)| Some((path.pop()?, TextKind::of_most(&values))))
+    let kinds = sample.values.into_iter().filter_map(|(mut path, values)| {
+        Some((path.pop()?, Origin::Kind(TextKind::of_most(&values))))
+    });
+    let numbers = sample.with_numbers.into_iter();
+    kinds
+        .chain(numbers.map(|name| (name, Origin::JsonNumbers)))
         .collect()
 }
 
@@ -86,6 +90,8 @@ struct Sample<'a> {
     fields: &'a BTreeSet<String>,
     /// The kinds of the values at each path.
     values: BTreeMap<Vec<String>, Vec<TextKind>>,
+    /// The fields that have a number without quotes.
+    with_numbers: BTreeSet<String>,
 }
 
 impl Sample<'_> {
@@ -146,7 +152,10 @@ impl Sample<'_> {
             for element in elements {
                 self.add(path, element, depth + 1);
             }
-        } else if path.last().is_some_and(|name| self.fields.contains(name)) {
+        } else if let Some(name) = path.last().filter(|name| self.fields.contains(*name)) {
+            if is_number(json) {
+                self.with_numbers.insert(name.clone());
+            }
             self.values
                 .entry(path.clone())
                 .or_default()

@@ -108,19 +108,7 @@ impl InferenceInput<'_> {
             .pinned
             .and_then(|pinned| pinned.schema.columns.iter().find(is_keyed));
         if !self.job.declares_columns() && found.schema.columns.iter().find(is_keyed).is_none() {
-            let mut sampler = Sampler::default();
-            let mut add = |json: &str| {
-                sampler.add(with_key(json).as_bytes());
-            };
-            self.sample_as_json(&format, RecordPart::Key, &mut add)
-                .await?;
-            let mut column = Column::new(
-                KEY_COLUMN,
-                sampler
-                    .columns()
-                    .pop()
-                    .map_or(ColumnType::Json, |found| found.column_type),
-            );
+            let mut column = Column::new(KEY_COLUMN, self.key_type(&format).await?);
             column.field = Some(KEY_FIELD.to_owned());
             found.schema = found.schema.grown_by(
                 vec![pinned.cloned().unwrap_or(column)],
@@ -144,6 +132,22 @@ impl InferenceInput<'_> {
             )));
         }
         Ok(())
+    }
+
+    async fn key_type(&self, format: &ValueFormat) -> Result<ColumnType, Error> {
+        if let ValueFormat::Scalar(scalar) = format {
+            return Ok(scalar.column_type());
+        }
+        let mut sampler = Sampler::default();
+        let mut add = |json: &str| {
+            sampler.add(with_key(json).as_bytes());
+        };
+        self.sample_as_json(format, RecordPart::Key, &mut add)
+            .await?;
+        Ok(sampler
+            .columns()
+            .pop()
+            .map_or(ColumnType::Json, |found| found.column_type))
     }
 
     pub(super) fn key_format(&self) -> Option<ValueFormat> {

@@ -2,61 +2,64 @@
 
 use std::collections::{BTreeMap, HashSet};
 
-use super::super::input::BadLine;
-use super::CsvArguments;
 use super::rows::{Lines, Row, RowReader};
-use crate::cli::warn;
-use crate::failure::Failure;
+use super::{CsvError, CsvOptions};
 
 const DELIMITERS: [char; 4] = [',', ';', '\t', '|'];
 
 /// Returns a reader at the first row after the header, and the names of the columns.
 pub(super) fn find(
     mut lines: Lines,
-    arguments: &CsvArguments,
-) -> Result<(RowReader, Vec<String>), Failure> {
+    options: &CsvOptions,
+) -> Result<(RowReader, Vec<String>), CsvError> {
     let declared = take_declaration(&mut lines);
-    while arguments
+    while options
         .header_line
         .is_some_and(|header| lines.taken + 1 < header)
         && lines.take().is_some()
     {}
-    let delimiter = match arguments.delimiter.or(declared) {
+    let delimiter = match options.delimiter.or(declared) {
         Some(delimiter) => delimiter,
-        None => best_delimiter(&lines)?,
+        None => best_delimiter(&lines, options)?,
     };
     let mut reader = RowReader::new(lines, delimiter).ok_or_else(|| {
-        Failure::usage("the separator must be an ASCII character other than a quote")
+        CsvError::of_options(
+            "the separator must be an ASCII character other than a quote",
+            "choose another one",
+        )
     })?;
-    if !arguments.fields.is_empty() {
-        return distinct(arguments.fields.clone(), 1).map(|names| (reader, names));
+    if !options.fields.is_empty() {
+        return distinct(options.fields.clone(), 1).map(|names| (reader, names));
     }
     let rows = reader.preview();
-    let header_line = match (arguments.header_line, header_among(&rows)) {
+    let header_line = match (options.header_line, header_among(&rows)) {
         (Some(line), _) => line,
         (None, header) => header.map_or(u64::MAX, |header| header.line),
     };
     let mut header = None;
     while header.is_none()
-        && let (line, Some(row)) = (reader.next_line(), reader.next_queued())
+        && let (line, Some(row)) = (reader.next_line(), reader.next_row())
     {
-        match row.map_err(|bad| bad.at(line))? {
+        match row? {
             row if row.line >= header_line => header = Some(row),
-            row if row.filled() > 0 => warn(&format!(
-                "line {line} is taken for a title, and is left out; --header-line names the header"
+            row if row.filled() > 0 => options.warn(&format!(
+                "line {line} is taken for a title, and is left out{}",
+                options.advice("; --header-line names the header", "")
             )),
             _ => {}
         }
     }
     let Some(header) = header else {
-        return match arguments.header_line {
-            Some(line) => Err(Failure::usage(format!("line {line} holds no header"))
-                .try_this("correct --header-line")),
+        return match options.header_line {
+            Some(line) => Err(CsvError::of_options(
+                format!("line {line} holds no header"),
+                "correct --header-line",
+            )),
             None => Ok((reader, Vec::new())),
         };
     };
-    if arguments.header_line.is_none() {
-        check_header(&header, &rows)?;
+    if options.header_line.is_none() {
+        check_header(&header, &rows, options)?;
     }
     reader.skips_spaces = header.cells.len() > 1
         && header
@@ -69,6 +72,10 @@ pub(super) fn find(
         .iter()
         .map(|name| name.trim().to_owned())
         .collect();
+    if !options.has_flags {
+        return Ok((reader, names));
+    }
+
     // pandas and R give the column of row labels no name.
     let has_labels = rows.iter().any(|row| {
         row.line > header.line && row.cells.first().is_some_and(|cell| !cell.is_empty())
@@ -106,7 +113,7 @@ fn usual_width(rows: &[Row]) -> (usize, usize) {
 }
 
 /// Returns the separator that gives the most rows the same number of cells; a comma for a single column.
-fn best_delimiter(lines: &Lines) -> Result<char, Failure> {
+fn best_delimiter(lines: &Lines, options: &CsvOptions) -> Result<char, CsvError> {
     let fit = |delimiter| {
         let rows = RowReader::new(lines.clone(), delimiter)?.preview();
         let (width, count) = usual_width(&rows);
@@ -115,10 +122,16 @@ fn best_delimiter(lines: &Lines) -> Result<char, Failure> {
     let mut fitting: Vec<_> = DELIMITERS.into_iter().filter_map(fit).collect();
     fitting.sort_by_key(|(count, _)| std::cmp::Reverse(*count));
     match fitting[..] {
+        // A name may have a comma, but hardly a tab or a semicolon.
+        [(most, ','), (next, other), ..] if most == next && !options.has_flags => Ok(other),
         [(most, one), (next, other), ..] if most == next => {
             let problem =
                 format!("and the lines after it could be separated by {one:?} or by {other:?}");
-            Err(BadLine::new(problem, "name the separator with --delimiter").at(lines.taken + 1))
+            let remedy = options.advice(
+                "name the separator with --delimiter",
+                "name the separator in a first line such as `sep=;`",
+            );
+            Err(CsvError::at(lines.taken + 1, problem, remedy))
         }
         [(_, best), ..] => Ok(best),
         [] => Ok(','),
@@ -134,55 +147,67 @@ fn header_among(rows: &[Row]) -> Option<&Row> {
         .find(|row| 2 * row.filled() > most || lacks_only_label(row))
 }
 
+/// Returns true for digits without words, such as a number or a time.
+fn is_value(cell: &str) -> bool {
+    cell.contains(|c: char| c.is_ascii_digit())
+        && !cell.contains(|c: char| c.is_alphabetic() && !"TZ".contains(c))
+}
+
+/// Returns true for a year, a month or a day, by which reports name their columns.
+fn is_period(cell: &str) -> bool {
+    let year = cell.trim().split('-').next().unwrap_or_default();
+    year.parse()
+        .is_ok_and(|year: u16| (1900..2100).contains(&year))
+}
+
 /// Refuses a header that may be data or a title.
-fn check_header(header: &Row, rows: &[Row]) -> Result<(), Failure> {
-    let is_value = |cell: &&String| {
-        cell.contains(|c: char| c.is_ascii_digit())
-            && !cell.contains(|c: char| c.is_alphabetic() && !"TZ".contains(c))
+fn check_header(header: &Row, rows: &[Row], options: &CsvOptions) -> Result<(), CsvError> {
+    let below = rows.iter().find(|row| row.line > header.line);
+    let below = below.map_or(&[][..], |row| &row.cells);
+    let names_period = |index: usize, name: &str| {
+        !options.has_flags
+            && is_period(name)
+            && below.get(index).is_some_and(|cell| !is_period(cell))
     };
+    let mut names = header.cells.iter().enumerate();
+    let value = names.find(|(index, name)| is_value(name) && !names_period(*index, name));
+
     let is_unnamed = |index: usize| {
         index > 0
             && header
                 .cells
                 .get(index)
-                .is_none_or(|name| name.trim().is_empty())
+                .is_none_or(|name| options.has_flags && name.trim().is_empty())
     };
-    let mut below = rows
-        .iter()
-        .filter(|row| row.line > header.line)
-        .take(1)
-        .flat_map(|row| row.cells.iter().enumerate());
-    let problem = match (
-        header.cells.iter().find(is_value),
-        below.find(|(index, cell)| !cell.is_empty() && is_unnamed(*index)),
-    ) {
-        (Some(value), _) => format!("may not be a header: it has the value {value:?}"),
-        (None, Some((index, _))) => {
-            format!(
-                "may not be a header: it has no name for column {}",
-                index + 1
-            )
-        }
+    let mut cells = below.iter().enumerate();
+    let unnamed = cells.find(|(index, cell)| !cell.is_empty() && is_unnamed(*index));
+
+    let problem = match (value, unnamed) {
+        (Some((_, value)), _) => format!("may not be a header: it has the value {value:?}"),
+        (None, Some((index, _))) => format!(
+            "may not be a header: it has no name for column {}",
+            index + 1
+        ),
         (None, None) => return Ok(()),
     };
-    Err(BadLine::new(
-        problem,
+    let remedy = options.advice(
         "name the header with --header-line, or the columns of a table without one with --fields",
-    )
-    .at(header.line))
+        "begin the file with a line that names every column, with a letter in each name",
+    );
+    Err(CsvError::at(header.line, problem, remedy))
 }
 
-fn distinct(names: Vec<String>, line: u64) -> Result<Vec<String>, Failure> {
+fn distinct(names: Vec<String>, line: u64) -> Result<Vec<String>, CsvError> {
     let mut seen = HashSet::new();
     match names
         .iter()
         .find(|name| !name.is_empty() && !seen.insert(name.as_str()))
     {
-        Some(twice) => Err(BadLine::new(
+        Some(twice) => Err(CsvError::at(
+            line,
             format!("names two columns {twice:?}"),
             "rename one, or give other names with --fields and skip the header with --skip-lines",
-        )
-        .at(line)),
+        )),
         None => Ok(names),
     }
 }

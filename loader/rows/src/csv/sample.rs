@@ -1,21 +1,17 @@
 //! The first rows of a table, or of each of its files, which decide the types of its columns.
 
-use tokio::io::AsyncBufRead;
-
-use super::super::input::BadLine;
 use super::columns::CsvColumn;
-use super::rows::{Row, RowReader, first_lines};
-use super::{CsvArguments, is_header, layout};
-use crate::failure::Failure;
+use super::rows::{Lines, Row, RowReader};
+use super::{CsvError, CsvOptions, is_header, layout};
 
 /// No further file adds rows to a sample of this size.
 const MAX_BYTES: usize = 16 << 20;
 
-#[derive(Clone)]
-pub(crate) struct CsvColumns(pub(super) Vec<Option<CsvColumn>>);
+#[derive(Debug, Clone)]
+pub struct CsvColumns(pub(super) Vec<Option<CsvColumn>>);
 
-#[derive(Default)]
-pub(crate) struct CsvSample {
+#[derive(Debug, Default)]
+pub struct CsvSample {
     header: Vec<String>,
     delimiter: char,
     rows: Vec<Row>,
@@ -40,12 +36,8 @@ impl CsvSample {
     }
 
     /// Adds a file, and refuses one with another header.
-    pub(crate) async fn add(
-        &mut self,
-        input: &mut (impl AsyncBufRead + Unpin),
-        arguments: &CsvArguments,
-    ) -> Result<(), Failure> {
-        let (reader, header) = layout::find(first_lines(input).await?, arguments)?;
+    pub fn add(&mut self, first_lines: Lines, options: &CsvOptions) -> Result<(), CsvError> {
+        let (reader, header) = layout::find(first_lines, options)?;
         let part = Self::of(&reader, header);
         if self.header.is_empty() {
             *self = part;
@@ -55,7 +47,11 @@ impl CsvSample {
                 part.header, self.header
             );
             let remedy = "name the columns of files without a header with --fields, or produce the files one by one";
-            return Err(BadLine::new(problem, remedy).at(reader.next_line().saturating_sub(1)));
+            return Err(CsvError::at(
+                reader.next_line().saturating_sub(1),
+                problem,
+                remedy,
+            ));
         } else if self.bytes < MAX_BYTES {
             self.bytes += part.bytes;
             self.rows.extend(part.rows);
@@ -63,23 +59,24 @@ impl CsvSample {
         Ok(())
     }
 
-    pub(crate) fn columns(&self, arguments: &CsvArguments) -> Result<CsvColumns, Failure> {
+    pub fn columns(&self, options: &CsvOptions) -> Result<CsvColumns, CsvError> {
         let header = &self.header;
-        if let Some((name, _)) = arguments
-            .time_format
+        if let Some((name, _)) = options
+            .time_formats
             .iter()
             .find(|(name, _)| !header.contains(name))
         {
-            return Err(Failure::usage(format!(
-                "--time-format names {name:?}, but the columns are {header:?}"
-            )));
+            return Err(CsvError::of_options(
+                format!("--time-format names {name:?}, but the columns are {header:?}"),
+                "correct the name",
+            ));
         }
         let column = |(index, name): (usize, &String)| {
             let cells = self
                 .rows
                 .iter()
                 .filter_map(|row| Some((row.line, row.cells.get(index)?.as_str())));
-            (!name.is_empty()).then(|| CsvColumn::of(name, cells, self.delimiter, arguments))
+            (!name.is_empty()).then(|| CsvColumn::of(name, cells, self.delimiter, options))
         };
         Ok(CsvColumns(header.iter().enumerate().map(column).collect()))
     }

@@ -1,13 +1,11 @@
 //! The type of each column of a table: numbers or booleans if all its first cells are, and otherwise text.
 
 use broker_avro::to_json::quote;
-use loader_pipeline::decode::{is_number, to_iso};
 
-use super::super::input::BadLine;
-use super::CsvArguments;
-use crate::cli::warn;
+use super::{CsvError, CsvOptions};
+use crate::decode::{is_number, to_iso};
 
-#[derive(Clone)]
+#[derive(Debug, Clone)]
 pub(super) struct CsvColumn {
     name: String,
     kind: CellKind,
@@ -16,8 +14,8 @@ pub(super) struct CsvColumn {
     has_warned: bool,
 }
 
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum CellKind {
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum CellKind {
     Text,
     Boolean,
     /// With this decimal mark.
@@ -28,7 +26,7 @@ enum CellKind {
 
 impl CellKind {
     /// Returns a cell as JSON, if it is of this kind and no text.
-    fn read(self, cell: &str) -> Option<String> {
+    pub(super) fn read(self, cell: &str) -> Option<String> {
         let cell = cell.trim();
         match self {
             Self::Text => None,
@@ -68,24 +66,21 @@ impl CsvColumn {
         name: &str,
         cells: impl Iterator<Item = (u64, &'a str)>,
         delimiter: char,
-        arguments: &CsvArguments,
+        options: &CsvOptions,
     ) -> Self {
         let mut column = Self {
             name: name.to_owned(),
             kind: CellKind::Text,
-            nulls: arguments.null.clone(),
-            time_format: arguments
-                .time_format
+            nulls: options.nulls.clone(),
+            time_format: options
+                .time_formats
                 .iter()
                 .rfind(|(own, _)| own == name)
                 .map(|(_, format)| format.clone()),
             has_warned: false,
         };
         let cells: Vec<_> = cells.filter(|(_, cell)| !column.is_null(cell)).collect();
-        let stated = arguments
-            .decimal_mark
-            .as_ref()
-            .and_then(|mark| mark.chars().next());
+        let stated = options.decimal_mark;
         let numbers = stated.map_or(CellKind::Number('.'), CellKind::GroupedNumber);
         let other_mark =
             stated.map(|mark| CellKind::GroupedNumber(if mark == '.' { ',' } else { '.' }));
@@ -99,7 +94,7 @@ impl CsvColumn {
             stated.is_none() && delimiter != ',' && dotted.all(|(_, cell)| may_have_thousands(cell))
         });
         let stays_text = |(line, cell): &(u64, &str), advice: &str| {
-            warn(&format!(
+            options.warn(&format!(
                 "column {name:?} stays text, because line {line} has {cell:?}; {advice}"
             ));
         };
@@ -159,15 +154,17 @@ impl CsvColumn {
         &mut self,
         cell: &str,
         line: u64,
+        options: &CsvOptions,
         json: &mut String,
-    ) -> Result<(), BadLine> {
+    ) -> Result<(), CsvError> {
         quote(&self.name, json);
         json.push(':');
         match self.kind.read(cell) {
             _ if self.is_null(cell) => json.push_str("null"),
             _ if let Some(format) = &self.time_format => {
                 let bad = || {
-                    BadLine::new(
+                    CsvError::at(
+                        line,
                         format!("has {cell:?}, which is not a time in the format {format}"),
                         "correct it, or --time-format",
                     )
@@ -177,7 +174,7 @@ impl CsvColumn {
             Some(value) => json.push_str(&value),
             None => {
                 if self.kind != CellKind::Text && !std::mem::replace(&mut self.has_warned, true) {
-                    warn(&format!(
+                    options.warn(&format!(
                         "line {line} has {cell:?} in column {:?}, whose first cells are numbers or booleans; such cells stay text",
                         self.name
                     ));
@@ -190,7 +187,7 @@ impl CsvColumn {
 }
 
 /// Returns true for digits with a spreadsheet's formatting, such as `$1,234.50`, `12 %` or `(7)`.
-fn is_formatted_number(cell: &str) -> bool {
+pub(super) fn is_formatted_number(cell: &str) -> bool {
     let is_part = |c: char| c.is_ascii_digit() || c.is_whitespace() || ".,'’%$€£()+−".contains(c);
     cell.contains(|c: char| c.is_ascii_digit())
         && cell.trim().trim_matches('-').chars().all(is_part)
