@@ -142,7 +142,7 @@ fn a_broken_file_is_refused_and_a_statement_opens_none() {
     let fixture = Fixture::new();
     for (content, cause) in [
         ("", "no columns"),
-        ("a,b\n1,2,3\n", "line 2 has 3 cells"),
+        ("a,b\n1,2\n1,2,3\n", "line 3 has 3 cells"),
         ("a,b\n1,\"x\n2,y\n", "are not closed"),
         ("north,5\nsouth,7\n", "may not be a header"),
         ("a,b\n1,2\nexported today\n", "remove footers"),

@@ -133,7 +133,8 @@ impl Process {
 
     /// Returns true if the program is running or paused.
     pub fn is_running(&self) -> bool {
-        is_running(self.pid)
+        // Pids are reused several times in a whole run of the tests. The guard ends with the program.
+        is_running(self.pid) && is_running(self.guard.id())
     }
 
     /// The file both outputs go to.
