@@ -13,7 +13,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::aliases::PathAliases;
 use crate::columns::{OPERATION, is_of_key, with_key};
-use crate::decode::json::{FieldLookup, elements, lookup, lookup_unchecked, string_of};
+use crate::decode::json::{
+    FieldLookup, elements, lookup, lookup_unchecked, plain_member, string_of,
+};
 use crate::decode::{
     Decoder, RecordPart, Refusal, UnusableFormat, ValueFormat, compile_pattern, is_change_field,
 };
@@ -254,6 +256,15 @@ impl Filter {
         };
         // The decoder checks a record that passes. Any other is checked here, so that a bad one is not dropped in silence.
         if self.keys.is_empty()
+            && values.reads_plain_json()
+            && self
+                .values
+                .iter()
+                .all(|test| test.holds_plainly(value.bytes))
+        {
+            return Ok(true);
+        }
+        if self.keys.is_empty()
             && let Some(row) = values.render_unchecked(value, |field| self.reads(field))
             && matches!(self.takes_row(&row), Ok(true))
         {
@@ -329,6 +340,13 @@ fn all_hold<'a>(
 }
 
 impl FieldTest {
+    /// Returns true if the test holds for a field that can be found without parsing the row.
+    #[inline]
+    fn holds_plainly(&self, row: &[u8]) -> bool {
+        let text = self.paths.first().and_then(|path| plain_member(row, path));
+        text.is_some() && self.test.holds(text)
+    }
+
     /// Returns the field's JSON in a row.
     fn value<'a>(&'a self, row: &'a str) -> Result<Option<&'a str>, Refusal> {
         for path in &self.paths {

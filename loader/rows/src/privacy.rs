@@ -8,6 +8,7 @@
 //! A masked field is decoded as `json`, which takes any value, so that it never reaches the rest column as a misfit.
 
 mod copies;
+mod hashes;
 mod redact;
 mod rewrite;
 mod rules;
@@ -28,6 +29,9 @@ use crate::columns::{Column, ColumnType, KEY_FIELD, TableSchema};
 /// The text whose hash identifies a secret.
 const FINGERPRINT_INPUT: &str = "logferry secret check";
 const CHECK_DIGITS: usize = 12;
+
+/// A hash in hexadecimal.
+type Digits = [u8; 64];
 
 /// The fields that a run has hashed or left out.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -65,15 +69,22 @@ impl MaskKey {
 
     /// Returns the HMAC-SHA-256 of a value in hexadecimal.
     pub(crate) fn hash(&self, value: &[u8]) -> String {
+        String::from_utf8(self.digits(value).into()).unwrap_or_default()
+    }
+
+    fn digits(&self, value: &[u8]) -> Digits {
         // `format!` would take as long as the hash.
         let digit = |value: u8| value + b'0' + u8::from(value > 9) * (b'a' - b'0' - 10);
-        let hash = hmac::sign(&self.0, value);
-        let pairs = Vec::from_iter(
-            hash.as_ref()
-                .iter()
-                .map(|byte| [digit(byte >> 4), digit(byte & 0xf)]),
-        );
-        String::from_utf8(pairs.into_flattened()).unwrap_or_default()
+        let mut digits = [0; _];
+        for (pair, byte) in digits
+            .as_chunks_mut()
+            .0
+            .iter_mut()
+            .zip(hmac::sign(&self.0, value).as_ref())
+        {
+            *pair = [digit(byte >> 4), digit(byte & 0xf)];
+        }
+        digits
     }
 }
 

@@ -208,10 +208,9 @@ struct PendingReject {
 /// Bytes held, as estimated.
 #[derive(Debug, Default)]
 struct PendingBytes {
-    payloads: usize,
     decoded: usize,
-    headers: usize,
-    rejects: usize,
+    /// Payloads, headers and the reasons of rejected records. They have one counter, because every record reads the sum.
+    others: usize,
 }
 
 impl RecordTransform {
@@ -418,7 +417,7 @@ impl RecordTransform {
                 .push(Piece::new(&self.topic, partition, first_row));
             self.counts_of(partition);
         }
-        self.pending.payloads += bytes;
+        self.pending.others += bytes;
         let mut counts = Counts::default();
         let mut left_from = None;
         let mut are_all_wanted = true;
@@ -447,7 +446,7 @@ impl RecordTransform {
             piece.rows.end = self.reader.values.rows();
             piece.next_offset = (are_all_wanted && left_from.is_none()).then_some(wanted.end);
             if piece.rows.end == first_row && self.rejects.len() == first_reject {
-                self.pending.payloads -= bytes;
+                self.pending.others -= bytes;
             } else {
                 piece.batches.push(records.clone());
             }
@@ -477,7 +476,16 @@ impl RecordTransform {
         partition: i32,
         counts: &mut Counts,
     ) -> Result<(), TransformError> {
-        let record = &self.reader.with_plain_tombstone(record);
+        let tombstone;
+        let record = if self.reader.has_null_payload(record) {
+            tombstone = Record {
+                value: None,
+                ..*record
+            };
+            &tombstone
+        } else {
+            record
+        };
         let value = RecordPart::Value.of(record);
         let decoded = match (self.reader.select(record), value) {
             (Ok(true), Some(value)) => self.reader.values.decode_payload(value),
@@ -564,18 +572,17 @@ impl RecordTransform {
     fn end_row(&mut self, record: &Record<'_>) {
         self.rows.offsets.push(record.offset);
         self.rows.timestamps.push(record.timestamp);
-        if let Some(keys) = &mut self.rows.keys {
-            let hashed = self
-                .reader
-                .redactor
-                .as_ref()
-                .and_then(|redactor| redactor.hashed_key(record.key?));
-            let key = hashed.as_ref().map(String::as_bytes).or(record.key);
-            keys.push_bytes(key);
-            self.pending.decoded += key.map_or(0, <[u8]>::len);
+        // The nulls of records without a key are appended in one step, before the next key.
+        if let Some((keys, key)) = self.rows.keys.as_mut().zip(record.key) {
+            let redactor = self.reader.redactor.as_ref();
+            let hashed = redactor.and_then(|redactor| redactor.hashed_key(key));
+            let key = hashed.as_ref().map_or(key, String::as_bytes);
+            keys.pad_to(self.rows.offsets.len() - 1);
+            keys.push_bytes(Some(key));
+            self.pending.decoded += key.len();
         }
         if let Some(headers) = &mut self.rows.headers {
-            self.pending.headers += headers.push(record.headers);
+            self.pending.others += headers.push(record.headers);
         }
     }
 
@@ -593,7 +600,7 @@ impl RecordTransform {
     }
 
     fn set_aside(&mut self, offset: i64, reason: String) {
-        self.pending.rejects += reason.len() + size_of::<PendingReject>();
+        self.pending.others += reason.len() + size_of::<PendingReject>();
         self.rejects.push(PendingReject {
             piece: self.pieces.len().saturating_sub(1),
             offset,
@@ -610,13 +617,7 @@ impl RecordTransform {
     /// An estimate of the bytes held since the last drain, payloads of the pushed batches included.
     #[must_use]
     pub const fn bytes_pending(&self) -> usize {
-        let PendingBytes {
-            payloads,
-            decoded,
-            headers,
-            rejects,
-        } = self.pending;
-        payloads + decoded + headers + rejects + self.rows.offsets.len() * 2 * size_of::<i64>()
+        self.pending.decoded + self.pending.others + self.rows.offsets.len() * 2 * size_of::<i64>()
     }
 
     /// Groups and returns all pending rows.
@@ -674,6 +675,7 @@ impl RecordTransform {
             columns.extend(coordinates(&runs, offsets.clone(), timestamps)?);
         }
         if let Some(keys) = &mut self.rows.keys {
+            keys.pad_to(offsets.len());
             columns.push(keys.finish()?);
         }
         if let Some(headers) = &mut self.rows.headers {

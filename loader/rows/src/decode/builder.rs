@@ -424,7 +424,7 @@ impl ColumnBuilder {
 
     /// Appends nulls until the column has `rows` rows. Returns false if it has more.
     #[inline(always)]
-    pub(super) fn pad_to(&mut self, rows: usize) -> bool {
+    pub(crate) fn pad_to(&mut self, rows: usize) -> bool {
         if self.len() < rows {
             self.push_nulls(rows - self.len());
         }

@@ -10,7 +10,7 @@ mod parts;
 mod syntax;
 
 pub use self::parts::{FieldLookup, has_key, lookup};
-pub(crate) use self::parts::{checked, lookup_unchecked};
+pub(crate) use self::parts::{checked, lookup_unchecked, plain_member};
 #[doc(hidden)]
 pub use self::parts::{elements, members, string_of};
 #[doc(hidden)]

@@ -428,6 +428,12 @@ impl Decoder {
         })
     }
 
+    /// Returns true if each value is the JSON of one row, without a framing or an envelope.
+    #[inline]
+    pub(crate) const fn reads_plain_json(&self) -> bool {
+        self.format.is_json() && !self.json_leniency.has_batches
+    }
+
     /// Returns a row's JSON with at least the `wanted` top-level fields, if that is cheaper than [`Self::render_row`]. The
     /// JSON may be malformed.
     pub(crate) fn render_unchecked<'a>(

@@ -1,11 +1,12 @@
 //! The fast path of the JSON decoder, for the members that most records consist of.
 //!
 //! A member is *plain* if its key is the predicted one, at most one space follows its colon, and its value is a null, a
-//! string without escapes or an integer that its column takes. The general decoder reads all other members, and
+//! string without escapes, a boolean or an integer that its column takes. The general decoder reads all other members, and
 //! reports all faults.
 
 use super::JsonCursor;
 use super::builder::Values;
+use super::infinity::Infinity;
 use super::object::{FieldBuilder, ObjectBuilder};
 
 /// The place at which the general decoder continues.
@@ -62,6 +63,16 @@ fn read_plain_value(field: &mut FieldBuilder, cursor: &mut JsonCursor<'_>) -> Op
             return cursor.accept_all(b"null").then(|| field.column.push_null());
         }
         (_, Values::Int64(values)) => values.push(cursor.plain_integer()?),
+        (_, Values::Int32(values)) => values.push(cursor.plain_integer()?.try_into().ok()?),
+        (_, Values::TimestampMs(values)) => {
+            values.push(
+                cursor
+                    .plain_integer()
+                    .filter(|ticks| Infinity::of_ticks(*ticks).is_none())?,
+            );
+        }
+        (b't', Values::Boolean(values)) if cursor.accept_all(b"true") => values.append(true),
+        (b'f', Values::Boolean(values)) if cursor.accept_all(b"false") => values.append(false),
         _ => return None,
     }
     field.column.mark_valid();

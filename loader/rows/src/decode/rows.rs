@@ -3,7 +3,7 @@
 use arrow_array::ArrayRef;
 use arrow_schema::ArrowError;
 
-use super::builder::{ColumnBuilder, Values, slot_bytes};
+use super::builder::{ColumnBuilder, OFFSET_BYTES, Values, slot_bytes};
 use super::object::{ObjectBuilder, Scratch};
 use super::value::decode_json_text;
 use super::{Reject, json};
@@ -174,8 +174,9 @@ impl RowBuilder {
         }
         let text = &self.scratch.rest.text;
         match &mut self.rest {
-            Some(column) if text.is_empty() => column.push_null(),
-            Some(column) => {
+            // Most rows have no rest, so their nulls are appended in one step, before the next value.
+            Some(column) if !text.is_empty() => {
+                column.pad_to(self.columns.len().saturating_sub(1));
                 if let Values::String(values) = &mut column.values {
                     let pushed = values.push(text.as_bytes());
                     pushed
@@ -183,7 +184,7 @@ impl RowBuilder {
                 }
                 column.mark_valid();
             }
-            None => {}
+            _ => {}
         }
         Ok(())
     }
@@ -204,9 +205,6 @@ impl RowBuilder {
     pub(super) fn push_nulls(&mut self) {
         self.scratch.start_record(0);
         self.columns.push_nulls(1);
-        if let Some(column) = &mut self.rest {
-            column.push_null();
-        }
     }
 
     pub(super) const fn len(&self) -> usize {
@@ -214,7 +212,10 @@ impl RowBuilder {
     }
 
     pub(super) fn bytes(&self) -> usize {
-        self.columns.bytes() + self.rest.as_ref().map_or(0, ColumnBuilder::bytes)
+        let when_padded = |rest: &ColumnBuilder| {
+            rest.bytes() + self.len().saturating_sub(rest.len()) * OFFSET_BYTES
+        };
+        self.columns.bytes() + self.rest.as_ref().map_or(0, when_padded)
     }
 
     /// Returns one array per column, with the rest column last, and resets the builders.
@@ -223,8 +224,10 @@ impl RowBuilder {
         self.scratch.unescaped.clear();
         self.scratch.unescaped.shrink_to(KEPT_TEXT_BYTES);
         self.scratch.rest.text.shrink_to(KEPT_TEXT_BYTES);
+        let rows = self.len();
         let mut arrays = self.columns.finish()?;
         if let Some(column) = &mut self.rest {
+            column.pad_to(rows);
             arrays.push(column.finish()?);
         }
         Ok(arrays)

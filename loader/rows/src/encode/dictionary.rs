@@ -14,6 +14,8 @@ use super::{EncodeError, Leaf, LeafSource};
 
 /// The rows of a sample.
 const SAMPLE_ROWS: usize = 8_192;
+/// The rows after each of which a sample may end early.
+const STEP_ROWS: usize = 512;
 /// A dictionary is worthwhile if at most this percentage of the sampled values is distinct.
 const MAX_DISTINCT_PERCENT: usize = 50;
 
@@ -33,10 +35,10 @@ pub(super) struct ColumnSample {
 
 impl ColumnSample {
     pub(super) fn take(source: &mut dyn LeafSource, leaf: &Leaf) -> Result<Self, EncodeError> {
-        let mut values = 0;
-        let mut is_text = false;
+        let (mut values, mut longest, mut is_text) = (0, 0, false);
         visit_first(source, leaf, SAMPLE_ROWS, |piece| {
             values += piece.len() - piece.null_count();
+            longest = longest.max(longest_in(piece));
             is_text = *piece.data_type() == DataType::Utf8;
         })?;
         if leaf.field.data_type().is_nested() && values < MIN_NESTED_VALUES {
@@ -45,19 +47,50 @@ impl ColumnSample {
                 longest: 0,
             });
         }
-        let mut short = DistinctEstimator::new(values);
-        visit_first(source, leaf, SAMPLE_ROWS, |piece| short.add_all(piece))?;
-        let mut repeats = short.is_at_most(MAX_DISTINCT_PERCENT);
+
+        let mut repeats = repeats_in(source, leaf, (SAMPLE_ROWS, values), MAX_DISTINCT_PERCENT)?;
         if !repeats && is_text && source.rows() >= LONG_SAMPLE_ROWS {
-            let mut long = DistinctEstimator::new(LONG_SAMPLE_ROWS);
-            visit_first(source, leaf, LONG_SAMPLE_ROWS, |piece| long.add_all(piece))?;
-            repeats = long.is_at_most(LONG_MAX_DISTINCT_PERCENT);
+            let size = (LONG_SAMPLE_ROWS, LONG_SAMPLE_ROWS);
+            repeats = repeats_in(source, leaf, size, LONG_MAX_DISTINCT_PERCENT)?;
         }
-        Ok(Self {
-            repeats,
-            longest: short.longest,
-        })
+        Ok(Self { repeats, longest })
     }
+}
+
+/// Returns the length of the longest string; 0 for numbers.
+fn longest_in(array: &ArrayRef) -> usize {
+    let texts = array
+        .as_string_opt::<i32>()
+        .and_then(|texts| texts.iter().flatten().map(str::len).max());
+    let bytes = || {
+        array
+            .as_binary_opt::<i32>()?
+            .iter()
+            .flatten()
+            .map(<[u8]>::len)
+            .max()
+    };
+    texts.or_else(bytes).unwrap_or(0)
+}
+
+/// Returns true if at most `percent` of the values in the first `rows` are distinct. There are at most `max_values`.
+fn repeats_in(
+    source: &mut dyn LeafSource,
+    leaf: &Leaf,
+    (rows, max_values): (usize, usize),
+    percent: usize,
+) -> Result<bool, EncodeError> {
+    let mut seen = DistinctEstimator::new(max_values);
+    visit_first(source, leaf, rows, |piece| {
+        for start in (0..piece.len()).step_by(STEP_ROWS) {
+            // The remaining values need not be read once they cannot change the answer.
+            let most = seen.slots_taken + max_values.saturating_sub(seen.values);
+            if (seen.slots_taken * 100..most * 100).contains(&(max_values * percent)) {
+                seen.add_all(&piece.slice(start, STEP_ROWS.min(piece.len() - start)));
+            }
+        }
+    })?;
+    Ok(seen.is_at_most(percent))
 }
 
 /// Passes the values in the first `rows` rows to `visit`, without the structs around them.
@@ -92,7 +125,6 @@ struct DistinctEstimator {
     slots_taken: usize,
     values: usize,
     shift: u32,
-    longest: usize,
 }
 
 impl DistinctEstimator {
@@ -104,7 +136,6 @@ impl DistinctEstimator {
             slots_taken: 0,
             values: 0,
             shift: 64 - slots.trailing_zeros(),
-            longest: 0,
         }
     }
 
@@ -148,7 +179,6 @@ impl DistinctEstimator {
 
     fn add(&mut self, value: &[u8]) {
         self.values += 1;
-        self.longest = self.longest.max(value.len());
         let slot = usize::try_from(hash(value) >> self.shift).unwrap_or(0);
         if let Some(slot) = self.slots.get_mut(slot) {
             self.slots_taken += usize::from(!std::mem::replace(slot, true));

@@ -3,11 +3,11 @@
 use std::collections::BTreeSet;
 
 use percent_encoding::percent_decode_str;
-use serde_json::Value;
 
 use super::Privacy;
 use super::rules::Rules;
 use crate::aliases::is_same_name;
+use crate::decode::json::{elements, is_json, members, string_of};
 
 /// A shorter text occurs in other fields by chance.
 const MIN_BYTES: usize = 6;
@@ -20,6 +20,8 @@ const MAX_PACKINGS: usize = 3;
 #[derive(Default)]
 struct RecordTexts<'a> {
     all_rules: Rules<'a>,
+    /// The last name in the path of each rule.
+    names: Vec<&'a str>,
     /// The paths of the stored fields that have the name of a private one, also as a key in their text.
     same_names: Vec<String>,
     /// The number of strings around the current value.
@@ -38,66 +40,64 @@ impl<'a> RecordTexts<'a> {
     fn of(json: &str, rules: &Rules<'a>) -> Self {
         let mut texts = Self {
             all_rules: rules.clone(),
+            names: rules.names().collect(),
             ..Self::default()
         };
-        texts.add(
-            &serde_json::from_str(json).unwrap_or_default(),
-            "",
-            Some(rules),
-        );
+        texts.add(json.trim_ascii(), &mut String::new(), Some(rules));
         texts
     }
 
     /// Adds the texts of a value. It has no `rules` if it is private as a whole.
-    fn add(&mut self, value: &Value, path: &str, rules: Option<&Rules<'_>>) {
-        match value {
-            Value::String(text)
-                if self.packings < MAX_PACKINGS
-                    && text.trim_start().starts_with(['{', '['])
-                    && let Ok(packed) = serde_json::from_str(text) =>
-            {
-                self.packings += 1;
-                self.add(&packed, path, rules);
-                self.packings -= 1;
-            }
-            Value::String(text) => {
-                if rules.is_some_and(Rules::is_empty)
-                    && super::unopened::has_key(&self.all_rules, text)
-                {
-                    self.same_names.push(path.to_owned());
-                }
-                self.add_text(normalize(text), path, rules.is_none());
-            }
-            Value::Number(number) => self.add_text(number.to_string(), path, rules.is_none()),
-            Value::Array(elements) => {
-                for element in elements {
+    fn add(&mut self, json: &str, path: &mut String, rules: Option<&Rules<'_>>) {
+        match json.bytes().next() {
+            Some(b'"') => self.add_string(&string_of(json).unwrap_or_default(), path, rules),
+            Some(b'-' | b'0'..=b'9') => self.add_text(json, path, rules.is_none()),
+            Some(b'[') => {
+                for element in elements(json).unwrap_or_default() {
                     self.add(element, path, rules);
                 }
             }
-            Value::Object(members) => {
-                let dot = if path.is_empty() { "" } else { "." };
-                for (key, member) in members {
-                    let inner = rules.and_then(|rules| rules.below(key).ok());
-                    let path = format!("{path}{dot}{key}");
-                    self.add(member, &path, inner.as_ref());
-                    if inner.is_some() && self.all_rules.names().any(|name| is_same_name(name, key))
-                    {
-                        self.same_names.push(path);
+            Some(b'{') => {
+                let outer = path.len();
+                for (key, member) in members(json.as_bytes()).unwrap_or_default() {
+                    let inner = rules.and_then(|rules| rules.below(&key).ok());
+                    path.extend([if outer == 0 { "" } else { "." }, &key]);
+                    self.add(member, path, inner.as_ref());
+                    if inner.is_some() && self.names.iter().any(|name| is_same_name(name, &key)) {
+                        self.same_names.push(path.clone());
                     }
+                    path.truncate(outer);
                 }
             }
-            Value::Null | Value::Bool(_) => {}
+            _ => {}
         }
     }
 
-    fn add_text(&mut self, text: String, path: &str, is_private: bool) {
+    fn add_string(&mut self, text: &str, path: &mut String, rules: Option<&Rules<'_>>) {
+        if self.packings < MAX_PACKINGS
+            && text.trim_start().starts_with(['{', '['])
+            && is_json(text.as_bytes())
+        {
+            self.packings += 1;
+            self.add(text.trim_ascii(), path, rules);
+            self.packings -= 1;
+            return;
+        }
+        if rules.is_some_and(Rules::is_empty) && super::unopened::has_key(&self.all_rules, text) {
+            self.same_names.push(path.clone());
+        }
+        self.add_text(text, path, rules.is_none());
+    }
+
+    fn add_text(&mut self, text: &str, path: &str, is_private: bool) {
         if text.len() < MIN_BYTES {
             return;
         }
-        if !is_private {
-            self.stored.push((path.to_owned(), text));
-        } else if self.private.len() < MAX_SEARCHED {
-            self.private.insert(text);
+        match normalize(text) {
+            text if text.len() < MIN_BYTES => {}
+            text if !is_private => self.stored.push((path.to_owned(), text)),
+            text if self.private.len() < MAX_SEARCHED => _ = self.private.insert(text),
+            _ => {}
         }
     }
 
@@ -112,6 +112,22 @@ impl<'a> RecordTexts<'a> {
             })
         })
     }
+
+    fn same_names(&self) -> Vec<String> {
+        let paths = self.same_names.iter();
+        paths
+            .filter(|path| !self.has_private(&normalize(path)))
+            .cloned()
+            .collect()
+    }
+
+    fn copies(&self) -> Vec<String> {
+        let copies = self
+            .stored
+            .iter()
+            .filter(|(path, text)| self.has_private(text) && !self.has_private(&normalize(path)));
+        copies.map(|(path, _)| path.clone()).collect()
+    }
 }
 
 impl Privacy {
@@ -119,23 +135,21 @@ impl Privacy {
     /// `data.email`.
     #[must_use]
     pub fn same_names_in(&self, json: &str) -> Vec<String> {
-        let texts = RecordTexts::of(json, &self.rules());
-        let paths = texts.same_names.iter();
-        paths
-            .filter(|path| !texts.has_private(&normalize(path)))
-            .cloned()
-            .collect()
+        RecordTexts::of(json, &self.rules()).same_names()
     }
 
     /// Returns the paths of the stored texts in a JSON value that contain one of its private texts. A path that has
     /// such a text itself is left out, because it would show it.
     #[must_use]
     pub fn copies_in(&self, json: &str) -> Vec<String> {
+        RecordTexts::of(json, &self.rules()).copies()
+    }
+
+    /// Returns the results of [`Self::same_names_in`] and [`Self::copies_in`] from one pass.
+    #[must_use]
+    #[doc(hidden)]
+    pub fn same_names_and_copies_in(&self, json: &str) -> (Vec<String>, Vec<String>) {
         let texts = RecordTexts::of(json, &self.rules());
-        let copies = texts
-            .stored
-            .iter()
-            .filter(|(path, text)| texts.has_private(text) && !texts.has_private(&normalize(path)));
-        copies.map(|(path, _)| path.clone()).collect()
+        (texts.same_names(), texts.copies())
     }
 }

@@ -7,7 +7,8 @@ use arrow_array::cast::AsArray as _;
 use arrow_array::{Array as _, ArrayRef, BinaryArray, ListArray, StringArray, StructArray};
 use arrow_schema::{ArrowError, DataType};
 
-use super::rewrite::{Rewriter, hash_of};
+use super::hashes::RecentHashes;
+use super::rewrite::Rewriter;
 use super::rules::Rules;
 use super::unopened::has_address;
 use super::{MaskKey, Privacy};
@@ -22,6 +23,7 @@ pub(crate) struct Redactor {
     pub(crate) privacy: Privacy,
     /// Without it a masked value is left out.
     pub(crate) key: Option<MaskKey>,
+    hashes: RecentHashes,
     is_protobuf: bool,
     /// The field with the unparsed end of a log line, if the line's address is private.
     line_end: Option<&'static str>,
@@ -34,6 +36,7 @@ impl Redactor {
             line_end: fields.and_then(|(address, end)| privacy.covers(address).then_some(end)),
             privacy,
             key: None,
+            hashes: RecentHashes::default(),
             is_protobuf: format.language() == Language::Protobuf,
         }
     }
@@ -41,7 +44,7 @@ impl Redactor {
     /// Redacts the arrays of the stored `columns`, and the rest column if it follows them. Counts the values that it
     /// cannot open.
     pub(crate) fn rows(
-        &self,
+        &mut self,
         columns: &[Column],
         arrays: &[ArrayRef],
         account: &mut Untaken,
@@ -51,6 +54,7 @@ impl Redactor {
             false => self.privacy.rules(),
         };
         let mut rewriter = Rewriter::new(self.key.as_ref());
+        rewriter.hashes = std::mem::take(&mut self.hashes);
         let mut redacted = fields(&mut rewriter, &rules, None, columns, arrays)?;
         if let Some(rest) = arrays.get(columns.len()) {
             redacted.push(map_strings(rest, |json| {
@@ -58,6 +62,7 @@ impl Redactor {
             }));
         }
         account.merge(&rewriter.unopened);
+        self.hashes = rewriter.hashes;
         if let Some(field) = self.line_end {
             count_addresses(field, columns, &redacted, account);
         }
@@ -101,9 +106,10 @@ fn fields(
         Ok(inner) => rewriter.in_field(column.json_key(), |rewriter| {
             inside(rewriter, &inner, &column.column_type, array)
         }),
-        Err(_) => Ok(map_strings(array, |json| {
-            Some(hash_of(rewriter.key?, json).into())
-        })),
+        Err(_) => match rewriter.key.zip(array.as_string_opt()) {
+            Some((key, values)) => rewriter.hashes.of_column(key, values),
+            None => Ok(arrow_array::new_null_array(array.data_type(), array.len())),
+        },
     };
     columns.iter().zip(arrays).map(field).collect()
 }

@@ -5,8 +5,9 @@ use base64::engine::general_purpose::STANDARD;
 use broker_avro::to_json::quote;
 
 use super::MaskKey;
+use super::hashes::{RecentHashes, hash_of};
 use super::rules::{Action, Rules};
-use super::unopened::{as_text, may_hide_fields};
+use super::unopened::{as_text, is_plain, may_hide_fields};
 use crate::decode::json::string_of;
 use crate::decode::{Fault, JsonCursor, MAX_DEPTH};
 use crate::untaken::{Kind, Untaken};
@@ -15,11 +16,6 @@ use crate::untaken::{Kind, Untaken};
 const MAX_FALSE_STARTS: usize = 16;
 /// The length at which the path of an unopened value is cut.
 const MAX_PATH_CHARS: usize = 255;
-
-/// Hashes the text of a string, or else the JSON as it is, so that `7` and `"7"` have the same hash.
-pub(super) fn hash_of(key: &MaskKey, json: &str) -> String {
-    key.hash(string_of(json).as_deref().unwrap_or(json).as_bytes())
-}
 
 /// Returns true for exactly one JSON object, array or string within the limit of nesting.
 fn is_structure(text: &str, depth: usize) -> bool {
@@ -32,6 +28,7 @@ fn is_structure(text: &str, depth: usize) -> bool {
 pub(super) struct Rewriter<'a> {
     pub(super) key: Option<&'a MaskKey>,
     pub(super) unopened: Untaken,
+    pub(super) hashes: RecentHashes,
     /// The path of the current value, with a dot before each key.
     path: String,
     out: String,
@@ -104,6 +101,13 @@ impl<'a> Rewriter<'a> {
             self.count_unopened();
             return None;
         }
+        if is_plain(rules, text) {
+            return None;
+        }
+        self.unpack(rules, text, depth)
+    }
+
+    fn unpack(&mut self, rules: &Rules<'_>, text: &str, depth: usize) -> Option<String> {
         if is_structure(text.trim_ascii(), depth)
             && let Ok(rewritten) = self.json(&rules.by_name(), text, depth)
         {
@@ -233,9 +237,11 @@ impl<'a> Rewriter<'a> {
         ) {
             (_, None) => {}
             ("null", Some(_)) => self.out.extend([quoted_key, ":null,"]),
-            (value, Some(key)) => self
-                .out
-                .extend([quoted_key, ":\"", &hash_of(key, value), "\","]),
+            (value, Some(key)) => {
+                self.out.extend([quoted_key, ":\""]);
+                self.out.extend(hash_of(key, value).map(char::from));
+                self.out.push_str("\",");
+            }
         }
         Ok(())
     }
@@ -282,6 +288,19 @@ mod tests {
     }
 
     proptest! {
+        #[test]
+        fn the_general_path_finds_nothing_in_plain_text(
+            text in "[ a-fiID0-9:=;<%{\"/+_.-]{0,20}",
+            is_encoded: bool,
+            path in "(\\*\\.)?(i|id|abc)",
+        ) {
+            let text = if is_encoded { STANDARD.encode(text) } else { text };
+            let (rules, mut rewriter) = (Rules::new([(&*path, Action::Exclude)]), Rewriter::new(None));
+            if is_plain(&rules, &text) {
+                prop_assert!(rewriter.unpack(&rules, &text, 0).is_none() && rewriter.unopened.is_empty());
+            }
+        }
+
         #[test]
         fn a_private_field_in_any_text_is_removed_or_counted(before in NOISE, after in NOISE) {
             let (stored, is_counted) = without_email(&format!(r#"{before}{{"email":"PRIVATE"}}{after}"#));

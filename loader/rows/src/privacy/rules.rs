@@ -62,11 +62,9 @@ impl<'a> Rules<'a> {
 
     /// Returns the rules for the inside of a member, or the action if one selects the member itself.
     pub(super) fn below(&self, key: &str) -> Result<Self, Action> {
-        let mut rules = self.clone();
-        for segment in key.split('.') {
-            rules = rules.below_segment(segment)?;
-        }
-        Ok(rules)
+        let mut segments = key.split('.');
+        let first = self.below_segment(segments.next().unwrap_or_default())?;
+        segments.try_fold(first, |rules, segment| rules.below_segment(segment))
     }
 
     fn below_segment(&self, segment: &str) -> Result<Self, Action> {

@@ -29,12 +29,6 @@ const MAGIC_NUMBERS: [&[u8]; 6] = [
 const CUT_OFF: GeneralPurposeConfig = NO_PAD.with_decode_allow_trailing_bits(true);
 static STANDARD: GeneralPurpose = GeneralPurpose::new(&alphabet::STANDARD, CUT_OFF);
 static URL_SAFE: GeneralPurpose = GeneralPurpose::new(&alphabet::URL_SAFE, CUT_OFF);
-/// True for the bytes of either alphabet. Every string is searched, and a table needs no branches.
-static IS_BASE64: LazyLock<[bool; 256]> = LazyLock::new(|| {
-    std::array::from_fn(|byte| {
-        u8::try_from(byte).is_ok_and(|byte| byte.is_ascii_alphanumeric() || b"+/-_".contains(&byte))
-    })
-});
 
 /// Colour codes, tabs and the escapes of string literals, which may surround a key.
 static ESCAPES: LazyLock<Option<Regex>> =
@@ -46,6 +40,60 @@ pub(super) fn as_text(bytes: &[u8]) -> Option<&str> {
     str::from_utf8(bytes)
         .ok()
         .filter(|_| !bytes.iter().any(is_control))
+}
+
+/// The roles that a byte may have, as bits.
+const OPENS_OR_ESCAPES: u8 = 1;
+const ENDS_KEY: u8 = 2;
+const IN_STANDARD_BASE64: u8 = 4;
+const IN_ANY_BASE64: u8 = 8;
+
+const fn roles_of(byte: u8) -> u8 {
+    match byte {
+        b'{' | b'[' | b'"' | b'%' | 0x80.. => OPENS_OR_ESCAPES,
+        b'=' => ENDS_KEY | IN_STANDARD_BASE64,
+        b':' | b'<' | b';' => ENDS_KEY,
+        b'0'..=b'9' | b'A'..=b'Z' | b'a'..=b'z' | b'+' | b'/' => IN_STANDARD_BASE64 | IN_ANY_BASE64,
+        b'-' | b'_' => IN_ANY_BASE64,
+        _ => 0,
+    }
+}
+
+/// Every string is searched, and a table needs no branches.
+static ROLES: LazyLock<[u8; 256]> =
+    LazyLock::new(|| std::array::from_fn(|byte| u8::try_from(byte).map_or(0, roles_of)));
+
+/// Returns true if one pass shows that the text has no JSON, no encoded data and no private key. Most text is like that.
+pub(super) fn is_plain(rules: &Rules<'_>, text: &str) -> bool {
+    let (table, bytes) = (&*ROLES, text.as_bytes());
+    let (mut of_any, mut of_all, mut word, mut longest_word) = (0, u8::MAX, 0, 0);
+    for byte in bytes {
+        let roles = table
+            .get(usize::from(*byte))
+            .copied()
+            .unwrap_or(OPENS_OR_ESCAPES);
+        (of_any, of_all) = (of_any | roles, of_all & roles);
+        word = (word + 1) * usize::from(roles & IN_ANY_BASE64 != 0);
+        longest_word = longest_word.max(word);
+    }
+    if of_any & OPENS_OR_ESCAPES != 0 || longest_word >= MIN_ENCODED_BYTES {
+        return false;
+    }
+
+    let may_have_key = of_any & ENDS_KEY != 0
+        && rules
+            .names()
+            .any(|name| contains_in_any_case(bytes, name.as_bytes()));
+    let may_encode_text =
+        of_all & IN_STANDARD_BASE64 != 0 && bytes.len().is_multiple_of(4) && !bytes.is_empty() && {
+            let mut decoded = [0; MIN_ENCODED_BYTES];
+            let length = STANDARD.decode_slice(bytes, &mut decoded);
+            length
+                .ok()
+                .and_then(|length| decoded.get(..length))
+                .is_none_or(|decoded| as_text(decoded).is_some())
+        };
+    !may_have_key && !may_encode_text
 }
 
 /// Returns true if a word of the text is an IP address.
@@ -62,10 +110,12 @@ pub(super) fn has_address(text: &str) -> bool {
 
 /// Returns true if the text uses the name of a private field as a key, or has encoded bytes that may.
 pub(super) fn may_hide_fields(rules: &Rules<'_>, text: &str) -> bool {
-    let is_base64 = &*IS_BASE64;
-    let words = text
-        .as_bytes()
-        .split(|byte| is_base64.get(usize::from(*byte)) != Some(&true));
+    let table = &*ROLES;
+    let words = text.as_bytes().split(|byte| {
+        table
+            .get(usize::from(*byte))
+            .is_none_or(|roles| roles & IN_ANY_BASE64 == 0)
+    });
     has_key(rules, text)
         || words
             .filter(|word| word.len() >= MIN_ENCODED_BYTES)

@@ -115,15 +115,10 @@ impl RecordReader {
         })
     }
 
-    /// Returns the record, without its value if that is a converter's null.
+    /// Returns true if the record's value is a converter's null, which stands for a tombstone.
     #[inline(always)]
-    pub(super) fn with_plain_tombstone<'a>(&self, record: &Record<'a>) -> Record<'a> {
-        Record {
-            value: record
-                .value
-                .filter(|value| !(self.reads_null_payloads && is_null_payload(value))),
-            ..*record
-        }
+    pub(super) fn has_null_payload(&self, record: &Record<'_>) -> bool {
+        self.reads_null_payloads && record.value.is_some_and(is_null_payload)
     }
 
     /// Returns false if the filter leaves the record out. Otherwise the next row gets the record's decoded key.
@@ -219,7 +214,7 @@ impl RecordReader {
         if self.has_envelope {
             count_placeholders(columns, &arrays, &mut self.findings);
         }
-        let Some(redactor) = &self.redactor else {
+        let Some(redactor) = &mut self.redactor else {
             return Ok(arrays);
         };
         let mut redacted = redactor.rows(columns, &arrays, &mut self.findings)?;

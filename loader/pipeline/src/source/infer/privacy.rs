@@ -147,10 +147,9 @@ impl InferenceInput<'_> {
         }
         let (mut copies, mut same_names) = (BTreeSet::new(), BTreeSet::new());
         let mut add = |json: &str| {
-            same_names.extend(rules.same_names_in(json));
-            if is_new {
-                copies.extend(rules.copies_in(json));
-            }
+            let (with_name, with_value) = rules.same_names_and_copies_in(json);
+            same_names.extend(with_name);
+            copies.extend(with_value.into_iter().filter(|_| is_new));
         };
         self.sample_as_json(&found.format, RecordPart::Value, &mut add)
             .await?;

@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 
 use super::describe;
-use crate::decode::scanning::find_quoted;
+use crate::decode::scanning::{find_quoted, leading_digits, plain_end};
 use crate::decode::{Fault, FaultKind, JsonCursor};
 
 /// The result of [`lookup`].
@@ -114,12 +114,38 @@ pub(crate) fn lookup_unchecked<'a>(json: &'a str, path: &str) -> Result<FieldLoo
     Ok(FieldLookup::Missing)
 }
 
+/// Returns the text of a member that a search can find in an object, if it is a string without escapes or an integer.
+/// It checks nothing else, so the object may be malformed.
+#[inline]
+pub(crate) fn plain_member<'a>(json: &'a [u8], key: &str) -> Option<&'a [u8]> {
+    let members = json.strip_prefix(b"{").filter(|_| is_searchable(key))?;
+    let (before, member) = members.split_at_checked(find_quoted(members, key.as_bytes())?)?;
+    if memchr::memchr3(b'\\', b'{', b'[', before).is_some() {
+        return None;
+    }
+
+    let value = member
+        .get(key.len() + 2..)?
+        .strip_prefix(b":")?
+        .trim_ascii_start();
+    if let Some(text) = value.strip_prefix(b"\"") {
+        let (text, after) = text.split_at_checked(plain_end(text, 0))?;
+        return after.starts_with(b"\"").then_some(text);
+    }
+    let (digits, after) = value.split_at_checked(leading_digits(value).1)?;
+    (!digits.is_empty() && matches!(after, [b',' | b'}', ..])).then_some(digits)
+}
+
+/// Between the strings of valid JSON, no letter follows a quote. A search for such a key therefore finds only whole strings.
+fn is_searchable(key: &str) -> bool {
+    key.starts_with(|first: char| first.is_ascii_alphabetic() || first == '_')
+}
+
 /// Returns the first value of a key in an object.
 fn member<'a>(json: &'a str, key: &str) -> Result<Option<&'a str>, Fault> {
     let mut cursor = JsonCursor::of_text(json);
     cursor.expect(b'{', "an object")?;
-    // Between the strings of valid JSON, no letter follows a quote. A search therefore finds only whole strings.
-    if key.starts_with(|first: char| first.is_ascii_alphabetic() || first == '_') {
+    if is_searchable(key) {
         let found = find_quoted(json.as_bytes(), key.as_bytes());
         let before = json
             .as_bytes()
@@ -179,6 +205,9 @@ mod tests {
             let json = format!("{{{}}}", Vec::from_iter(texts).join(","));
             for wanted in ["id", ",", "a rather long key"] {
                 let walked = members(json.as_bytes()).unwrap().into_iter().find(|(key, _)| key == wanted);
+                if let Some(plain) = plain_member(json.as_bytes(), wanted) {
+                    prop_assert_eq!(Some(plain), walked.as_ref().map(|(_, value)| value.trim_matches('"').as_bytes()));
+                }
                 prop_assert_eq!(member(&json, wanted), Ok(walked.map(|(_, value)| value)), "{}", &json);
             }
         }

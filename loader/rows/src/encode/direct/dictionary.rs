@@ -13,6 +13,8 @@ use super::values::{ValueType, fixed};
 const SMALL_NUMBERS: usize = 8_192;
 const NEGATIVE_SMALL_NUMBERS: u64 = 1_024;
 const NO_INDEX: u32 = u32::MAX;
+/// The size that counts for each value where a row group ends. Changing it changes the files.
+const COUNTED_ENTRY_BYTES: usize = 16;
 
 pub(super) struct Dictionary {
     entries: HashTable<Entry>,
@@ -27,20 +29,52 @@ pub(super) struct Dictionary {
 }
 
 struct Entry {
-    /// The place of the value in `plain`, without its length.
+    key: Key,
+    /// The place of the value in `plain`.
     start: u32,
-    end: u32,
     index: u32,
     /// The last page that has the value.
     page: u32,
 }
 
+/// The length and the two ends of a value. They are all of a short one, which is then found without reading `plain`.
+#[derive(Clone, Copy, PartialEq, Eq)]
+#[repr(C, packed(4))]
+struct Key {
+    ends: (u64, u64),
+    len: u32,
+}
+
+impl Key {
+    const MAX_WHOLE_BYTES: usize = 16;
+
+    #[inline(always)]
+    fn of(value: &[u8]) -> Self {
+        #[inline(always)]
+        fn ends<const N: usize, W: Into<u64>>(value: &[u8], word: fn([u8; N]) -> W) -> (u64, u64) {
+            let end = |end: Option<&[u8; N]>| end.map_or(0, |end| word(*end).into());
+            (end(value.first_chunk()), end(value.last_chunk()))
+        }
+        Self {
+            ends: match value.len() {
+                8.. => ends(value, u64::from_le_bytes),
+                4..8 => ends(value, u32::from_le_bytes),
+                2..4 => ends(value, u16::from_le_bytes),
+                0..2 => ends(value, u8::from_le_bytes),
+            },
+            // Arrow's offsets have 31 bits.
+            len: u32::try_from(value.len()).unwrap_or(u32::MAX),
+        }
+    }
+}
+
 impl Entry {
     #[inline]
-    fn value<'a, T: ValueType>(&self, plain: &'a [u8]) -> &'a [u8] {
+    fn value<'a>(&self, plain: &'a [u8]) -> &'a [u8] {
         let start = self.start as usize;
-        let end = T::WIDTH.map_or(self.end as usize, |width| start + width);
-        plain.get(start..end).unwrap_or_default()
+        plain
+            .get(start..start + self.key.len as usize)
+            .unwrap_or_default()
     }
 }
 
@@ -104,16 +138,17 @@ impl Dictionary {
         fits
     }
 
-    #[inline]
+    #[inline(always)]
     fn index<'a, T: ValueType>(
         &mut self,
         value: &'a [u8],
         bounds: &mut Bounds<'a, T>,
     ) -> Option<u32> {
-        let (hash, plain) = (hash(&self.hasher, value), &self.plain);
-        match self
-            .entries
-            .find_mut(hash, |entry| is_equal(entry.value::<T>(plain), value))
+        let (key, plain) = (Key::of(value), &self.plain);
+        let hash = hash(&self.hasher, key, value);
+        let is_whole = value.len() <= Key::MAX_WHOLE_BYTES;
+        let mut candidates = self.entries.iter_hash_mut(hash);
+        match candidates.find(|entry| entry.key == key && (is_whole || entry.value(plain) == value))
         {
             Some(entry) => {
                 if entry.page != self.pages {
@@ -137,11 +172,11 @@ impl Dictionary {
         T::write_plain(value, &mut self.plain);
         let entry = Entry {
             start: u32::try_from(self.plain.len() - value.len()).ok()?,
-            end: u32::try_from(self.plain.len()).ok()?,
+            key: Key::of(value),
             index: self.len(),
             page: self.pages,
         };
-        let rehash = |entry: &Entry| hash(&self.hasher, entry.value::<T>(&self.plain));
+        let rehash = |entry: &Entry| hash(&self.hasher, entry.key, entry.value(&self.plain));
         Some(
             self.entries
                 .insert_unique(value_hash, entry, rehash)
@@ -159,9 +194,9 @@ impl Dictionary {
         self.plain.capacity() + self.entries.allocation_size()
     }
 
-    /// The same without spare capacity.
+    /// A measure of that memory which depends only on the values.
     pub(super) fn used_bytes(&self) -> usize {
-        self.plain.len() + self.entries.len() * size_of::<Entry>()
+        self.plain.len() + self.entries.len() * COUNTED_ENTRY_BYTES
     }
 
     /// The bits of the highest index.
@@ -178,42 +213,32 @@ impl Dictionary {
 }
 
 /// The seed is random, which changes no index.
-#[inline]
-fn hash(state: &RandomState, value: &[u8]) -> u64 {
-    let mut hasher = state.build_hasher();
-    hasher.write(value);
-    hasher.finish()
-}
-
-/// Compares the usual short values by their two ends, without a call of `memcmp`.
 #[inline(always)]
-fn is_equal(one: &[u8], other: &[u8]) -> bool {
-    fn ends<const N: usize>(value: &[u8]) -> (Option<&[u8; N]>, Option<&[u8; N]>) {
-        (value.first_chunk(), value.last_chunk())
+fn hash(state: &RandomState, key: Key, value: &[u8]) -> u64 {
+    let mut hasher = state.build_hasher();
+    if value.len() <= Key::MAX_WHOLE_BYTES {
+        let (first, last) = key.ends;
+        hasher.write_u64(first);
+        hasher.write_u64(last.wrapping_add(key.len.into()));
+    } else {
+        hasher.write(value);
     }
-    one.len() == other.len()
-        && match one.len() {
-            2..4 => ends::<2>(one) == ends(other),
-            4..8 => ends::<4>(one) == ends(other),
-            8..16 => ends::<8>(one) == ends(other),
-            16..=32 => ends::<16>(one) == ends(other),
-            _ => one == other,
-        }
+    hasher.finish()
 }
 
 #[cfg(test)]
 mod tests {
-    use super::is_equal;
+    use super::Key;
 
     #[test]
-    fn values_of_any_length_differ_by_any_byte() {
-        for length in 0..40 {
+    fn short_values_have_other_keys_if_they_differ_by_any_byte() {
+        for length in 0..=Key::MAX_WHOLE_BYTES {
             let value = vec![0; length];
-            assert!(is_equal(&value, &value) && !is_equal(&value, &vec![0; length + 1]));
+            assert!(Key::of(&value) != Key::of(&vec![0; length + 1]));
             for place in 0..length {
                 let mut other = value.clone();
                 other[place] = 1;
-                assert!(!is_equal(&value, &other), "{place} of {length}");
+                assert!(Key::of(&value) != Key::of(&other), "{place} of {length}");
             }
         }
     }
