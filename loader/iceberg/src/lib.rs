@@ -40,5 +40,6 @@ pub mod retention;
 pub mod schema;
 pub mod snapshot;
 pub mod sort_order;
+pub mod summary;
 
 pub use error::{Error, Result};

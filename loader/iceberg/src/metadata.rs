@@ -9,6 +9,7 @@ use uuid::Uuid;
 
 use crate::partition::{PartitionField, PartitionSpec};
 use crate::schema::{Schema, Type};
+use crate::summary::Summary;
 use crate::{Error, Result};
 
 /// The branch that readers see.
@@ -61,8 +62,8 @@ pub struct Snapshot {
     pub sequence_number: i64,
     pub timestamp_ms: i64,
     pub manifest_list: String,
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub summary: BTreeMap<String, String>,
+    #[serde(default, skip_serializing_if = "Summary::is_empty")]
+    pub summary: Summary,
     #[serde(flatten)]
     pub(crate) other: Map<String, Value>,
 }
@@ -124,7 +125,7 @@ impl TableMetadata {
         #[derive(Deserialize)]
         struct Versioned {
             #[serde(rename = "format-version")]
-            version: u32,
+            version: u64,
         }
         let (mut unpacked, mut json) = (Vec::new(), saved);
         if json.starts_with(&[0x1f, 0x8b]) {
@@ -134,7 +135,21 @@ impl TableMetadata {
             json = &unpacked;
         }
         let invalid = |error| Error::damaged(origin, format!("is not a table's metadata: {error}"));
-        let Versioned { version } = serde_json::from_slice(json).map_err(invalid)?;
+
+        // A file of another version may not parse as a whole.
+        let parsed = serde_json::from_slice::<Self>(json);
+        let stated = parsed
+            .as_ref()
+            .ok()
+            .and_then(|whole| whole.other.get("format-version")?.as_u64());
+        let version = match stated {
+            Some(version) => version,
+            None => {
+                serde_json::from_slice::<Versioned>(json)
+                    .map_err(invalid)?
+                    .version
+            }
+        };
         if version != 2 {
             return Err(Error::unsupported(
                 format!(
@@ -147,7 +162,8 @@ impl TableMetadata {
                 },
             ));
         }
-        let mut metadata: Self = serde_json::from_slice(json).map_err(invalid)?;
+
+        let mut metadata = parsed.map_err(invalid)?;
         metadata.current_snapshot_id.take_if(|id| *id == -1);
         if let Some(id) = metadata.current_snapshot_id {
             metadata

@@ -64,7 +64,7 @@ impl SnapshotChange {
             sequence_number: base.last_sequence_number + 1,
             timestamp_ms: commit.now_ms,
             manifest_list: String::new(),
-            summary: self.summary(base),
+            summary: self.summary(base).into(),
             other: Map::from_iter([("schema-id".to_owned(), base.current_schema_id.into())]),
         };
         let mut writer = SnapshotWriter {
