@@ -59,7 +59,7 @@ pub(crate) struct Options {
 enum Section {
     /// Records per CPU second of all servers, with acks=1 and acks=all.
     Cpu,
-    /// The same with one and with three of Java's producers, which have their default settings.
+    /// The same with one and with three of Java's producers, which have their default settings, and with one replica.
     Java,
     /// Latency with acks=all: end to end, and for Java's producers until the acknowledgement.
     Latency,
@@ -94,11 +94,15 @@ pub(crate) fn run(options: &Options, rounds: usize) -> Result<()> {
         writes("3 replicas, acks=1", 3, "1", 1, options.records),
         writes("3 replicas, acks=all", 3, "all", 1, options.records),
     ];
-    let java =
-        [("Java, 1 producer", 1), ("Java, 3 producers", 3)].map(|(name, producers)| Writes {
-            client: Client::Java,
-            ..writes(name, 3, "all", producers, options.records)
-        });
+    let java = [
+        ("Java, 1 replica", 1, 1),
+        ("Java, 1 producer", 3, 1),
+        ("Java, 3 producers", 3, 3),
+    ];
+    let java = java.map(|(name, replicas, producers)| Writes {
+        client: Client::Java,
+        ..writes(name, replicas, "all", producers, options.records)
+    });
     let records = options.article_records;
     let article = [
         writes("article: 1 replica", 1, "1", 1, records),

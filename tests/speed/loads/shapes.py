@@ -87,12 +87,28 @@ def sparse() -> Iterator[Record]:
         yield {"event": f"kind {kind}", "user_id": draw(100_000), "ts": START_MS + number, "properties": own}
 
 
+def contacts() -> Iterator[Record]:
+    """Yields events with seven short fields, of which one is the e-mail address of one of 100,000 users."""
+    draw = random.Random(1).randrange
+    for number in range(500_000):
+        user = draw(100_000)
+        yield {
+            "event": f"kind {draw(8)}",
+            "user_id": user,
+            "ts": START_MS + number,
+            "email": f"user{user}@example.com",
+            "country": f"c{draw(50)}",
+            "page": f"/items/{draw(1_000)}",
+            "amount": draw(10_000),
+        }
+
+
 def github() -> Iterator[Record]:
     kinds = orjson.loads(Path(sys.argv[3]).read_bytes())
     return (example for kind in kinds * 33 for example in kind["examples"])
 
 
-SHAPES = {shape.__name__: shape for shape in (flat, nested, changes, unwrapped, with_schemas, sparse, github)}
+SHAPES = {shape.__name__: shape for shape in (flat, nested, changes, unwrapped, with_schemas, sparse, contacts, github)}
 with open(f"{sys.argv[1]}.json", "w+b") as file:
     file.writelines(orjson.dumps(record) + b"\n" for record in SHAPES[sys.argv[1]]())
     file.seek(0)

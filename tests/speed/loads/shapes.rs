@@ -19,11 +19,12 @@ const DEBEZIUM: &str = "records.envelope = 'debezium'";
 /// Every flight passes, so that the load saves no work.
 const FILTER: &str = "records.filter = [{ field = 'origin', is = ['EWR', 'JFK', 'LGA'] }]";
 const MASK: &str = "privacy = { mask = ['tailnum'], secret_env = 'MASK_SECRET' }";
+const MASK_OF_EMAIL: &str = "privacy = { mask = ['email'], secret_env = 'MASK_SECRET' }";
 
 #[derive(Debug, Clone, Args)]
 pub(crate) struct Options {
     /// The shapes to load.
-    #[arg(value_enum, default_values = ["flat", "nested", "changes", "sparse", "github"])]
+    #[arg(value_enum, default_values = ["flat", "nested", "changes", "sparse", "contacts", "github"])]
     shapes: Vec<Shape>,
     /// The number of times that a topic has its records.
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..))]
@@ -39,6 +40,7 @@ enum Shape {
     Nested,
     Changes,
     Sparse,
+    Contacts,
     Github,
 }
 
@@ -66,6 +68,7 @@ pub(crate) fn run(options: &Options, rounds: usize) -> Result<()> {
             Shape::Changes => workload.changes()?,
             Shape::Nested => drop(workload.beside_peers("nested", "")?),
             Shape::Sparse => drop(workload.beside_peers("sparse", "")?),
+            Shape::Contacts => workload.contacts()?,
             Shape::Github => drop(workload.beside_peers("github", "")?),
         }
     }
@@ -92,6 +95,15 @@ impl Workload<'_> {
         self.compare("flat", records, &loaders)
     }
 
+    fn contacts(&self) -> Result<()> {
+        let records = self.produce("contacts")?;
+        let loaders = [
+            self.load("plain", "contacts", "")?,
+            self.load("mask", "contacts", MASK_OF_EMAIL)?,
+        ];
+        self.compare("contacts", records, &loaders)
+    }
+
     fn changes(&self) -> Result<()> {
         let records = self.beside_peers("changes", DEBEZIUM)?;
         self.produce("unwrapped")?;
@@ -114,7 +126,7 @@ impl Workload<'_> {
             )
         };
         let mut loaders = vec![
-            self.load("logferry", shape, keys)?,
+            self.load_with(logferry(), "logferry", shape, keys)?,
             peer("polars"),
             peer("DuckDB"),
         ];
@@ -153,8 +165,14 @@ impl Workload<'_> {
         command
     }
 
+    /// The cost of one condition shows best in a load that writes nothing but the records' own fields.
     fn load(&self, name: &'static str, topic: &str, keys: &str) -> Result<Loader> {
-        self.load_with(logferry(), name, topic, keys)
+        self.load_with(
+            logferry(),
+            name,
+            topic,
+            &format!("schema.coordinates = false\n{keys}"),
+        )
     }
 
     fn load_with(
@@ -169,7 +187,6 @@ impl Workload<'_> {
             "source = {{ brokers = ['{address}'], topics = ['{topic}'] }}
             output.dataset = 'output'
             grouping.keys = []
-            schema.coordinates = false
             {keys}"
         );
         let file = format!("{}.toml", name.replace(' ', "_"));

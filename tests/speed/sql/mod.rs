@@ -6,6 +6,7 @@ pub(crate) mod archive;
 mod windows;
 
 use std::fs;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Result, ensure};
@@ -32,6 +33,9 @@ pub(crate) struct Options {
     /// Hourly runs in the dataset of `archive`.
     #[arg(long, default_value_t = 8_760)]
     runs: u64,
+    /// An earlier build of `logferry-sql`, to compare with in `groups`.
+    #[arg(long, value_name = "FILE")]
+    earlier: Option<PathBuf>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -73,7 +77,7 @@ pub(crate) fn run(options: &Options, rounds: usize) -> Result<()> {
         .sections
         .iter()
         .try_for_each(|section| match section {
-            Section::Groups => workload.groups(records),
+            Section::Groups => workload.groups(records, options.earlier.as_deref()),
             Section::Windows => windows::beside_kafka_streams(&workload, records),
             Section::Backlog => workload.backlog(records),
             Section::Archive => archive::one_hour(&workload, options.runs),
@@ -128,7 +132,11 @@ for row in duckdb.sql(sys.argv[1]).fetchall(): print(*row, sep=\",\")";
         report(title, &names, &costs)
     }
 
-    fn groups(&self, records: u64) -> Result<()> {
+    fn groups(&self, records: u64, earlier: Option<&Path>) -> Result<()> {
+        if let Some(earlier) = earlier {
+            return self.beside_earlier(&earlier.canonicalize()?);
+        }
+
         let jq = r#"consume events | jq -nr 'reduce inputs.event as $event ({}; .[$event] += 1)
             | to_entries[] | "\(.key),\(.value)"'"#;
         let duckdb = r#"consume events >consumed.json
@@ -141,6 +149,31 @@ for row in duckdb.sql(sys.argv[1]).fetchall(): print(*row, sep=\",\")";
             ("kcat, DuckDB", duckdb),
         ];
         self.compare(&format!("group-by of {records}"), &scripts)
+    }
+
+    fn beside_earlier(&self, earlier: &Path) -> Result<()> {
+        for (title, statement) in [
+            (
+                "group-by",
+                "select event, count(*) from events group by event",
+            ),
+            (
+                "aggregates",
+                "select server, min(user_id), max(ts), sum(user_id % 7) from events group by server",
+            ),
+            (
+                "pattern",
+                "select count(*) from events where url like '%a1%'",
+            ),
+        ] {
+            let ours = format!("sql \"{statement}\"");
+            let theirs = format!(
+                "'{}' --output csv \"{statement}\" | tail -n +2",
+                earlier.display()
+            );
+            self.compare(title, &[("logferry", &ours), ("earlier build", &theirs)])?;
+        }
+        Ok(())
     }
 
     /// The records hold only a time, and are as frequent as the events.
