@@ -215,7 +215,7 @@ pub fn read_mirror_process(file: &Path) -> Result<MirrorProcess, Failure> {
         key == "mirror" || ["target.", "admin."].iter().any(|of| key.starts_with(of))
     });
     layers.expand_client_files()?;
-    extract("mirror", &layers, |file: &MirrorProcess| {
+    let extracted = extract("mirror", &layers, |file: &MirrorProcess| {
         let of_target = file
             .target
             .problems()
@@ -239,8 +239,21 @@ pub fn read_mirror_process(file: &Path) -> Result<MirrorProcess, Failure> {
             .chain(none)
             .chain(of_mirrors)
             .collect()
+    });
+
+    // A broker's file has `[[mirror]]` too, but no target.
+    let has_target = file::read(file)?.contains_key("target");
+    extracted.map_err(|failure| {
+        if has_target {
+            failure
+        } else {
+            failure.try_this(WITHOUT_TARGET)
+        }
     })
 }
+
+const WITHOUT_TARGET: &str = "add a `[target]` table with the `brokers` to copy into. If this is a broker's file, start its mirrors with \
+                              `logferry broker --config`, and set `broker.admin_listen` for `logferry mirror status`";
 
 /// Reads the admin address from the file of a broker or of `logferry mirror`.
 ///

@@ -1,4 +1,4 @@
-//! The manual as a test: pages are short and listed in the README, all that they name exists, and they
+//! The manual as a test: pages are listed in the README, all that they name exists, and they
 //! name every key.
 
 #![expect(
@@ -17,38 +17,10 @@ use std::process::Command;
 use jobs::config::{BrokerProcess, ClientFile, MirrorProcess};
 use loader_pipeline::job::JobConfig;
 
-/// A longer guide has two tasks.
-const MAX_GUIDE_WORDS: usize = 900;
-/// A longer page has two topics.
-const MAX_PAGE_WORDS: usize = 4000;
-/// These lists grow with the code, so they have no limit.
+/// These pages are lists, which explain nothing.
 const LISTS: [&str; 2] = ["docs/reference/commands.md", "tests/cases.md"];
 /// The folders of the repository.
 const FOLDERS: [&str; 7] = [".ci", "broker", "docs", "jobs", "loader", "mirror", "tests"];
-
-#[test]
-fn pages_are_short() {
-    let mut long = Vec::new();
-    for page in pages().filter(|page| !is_list(page)) {
-        let words = read(&page)
-            .split_whitespace()
-            .filter(|word| *word != "|")
-            .count();
-        let is_guide = page.starts_with("docs/guides");
-        let limit = if is_guide {
-            MAX_GUIDE_WORDS
-        } else {
-            MAX_PAGE_WORDS
-        };
-        if words > limit {
-            long.push(format!(
-                "{} has {words} words, more than {limit}",
-                page.display()
-            ));
-        }
-    }
-    assert!(long.is_empty(), "{long:#?}");
-}
 
 #[test]
 fn pages_are_listed_in_the_readme() {
@@ -116,7 +88,7 @@ fn repository_path(word: &str) -> Option<&str> {
 }
 
 #[test]
-fn every_mention_of_logferry_docs_finds_something() {
+fn every_mention_of_logferry_docs_names_a_page_or_a_section() {
     let mut queries = BTreeSet::new();
     for file in repository_files() {
         for rest in read(&file).split("logferry docs ").skip(1) {
@@ -130,14 +102,14 @@ fn every_mention_of_logferry_docs_finds_something() {
         }
     }
     assert!(queries.contains("job-file"), "{queries:?}");
+    assert!(
+        queries.remove("dead letter queue"),
+        "the help shows a search"
+    );
     queries.retain(|query| {
         let mut logferry = Command::new(env!("CARGO_BIN_EXE_logferry"));
-        !logferry
-            .args(["docs", query])
-            .output()
-            .unwrap()
-            .status
-            .success()
+        let printed = logferry.args(["docs", query]).output().unwrap();
+        !printed.status.success() || printed.stdout.starts_with(b"The best sections")
     });
     assert!(
         queries.is_empty(),

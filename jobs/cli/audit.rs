@@ -22,7 +22,7 @@ use super::dataset::TopicFlag;
 use crate::failure::{Failure, Outcome, Worst};
 use crate::{atomic_write, config, shutdown};
 
-/// Show whether each hour is complete, from the producers' counts to the dataset.
+/// Show whether each hour is complete, by comparing the producers' counts with the brokers and the dataset.
 ///
 /// Exits with 0 if all is complete, with 76 if records or counts are still expected, and with 65 if records are
 /// missing or cannot be accounted for. See `logferry docs audit`.
@@ -62,7 +62,7 @@ pub(super) struct Audit {
 /// The arguments that name the subject of an audit.
 #[derive(Debug, Args)]
 pub(super) struct AuditTarget {
-    /// Job file. Or a topic or a pattern, which is audited in the cluster of --brokers only.
+    /// A job file, or a topic or a pattern of topics. Without a job, only the cluster at --brokers is audited.
     #[arg(value_name = "JOB|TOPIC")]
     name: String,
     #[command(flatten)]

@@ -62,12 +62,13 @@ enum ClusterSubcommand {
     Rebalance(MoveOptions),
     /// Move all replicas away from a broker, which may be down.
     Drain {
-        /// Its `node_id`.
+        /// The broker's `node_id`.
         broker: i32,
         #[command(flatten)]
         options: MoveOptions,
     },
-    /// Give a partition without a leader to its longest live log, which may lack acknowledged records.
+    /// Choose a leader for a partition that has none. The running replica with the longest log is chosen, even if it
+    /// lacks acknowledged records.
     Elect {
         /// Topic.
         topic: String,
@@ -78,12 +79,12 @@ enum ClusterSubcommand {
         #[arg(long, required = true)]
         accept_loss: bool,
     },
-    /// Found a cluster with the topics of a stopped single broker.
+    /// Turn a stopped single broker into the first member of a cluster, with all its topics.
     Join {
         /// The broker's configuration file, with `[broker.cluster]` added.
         #[arg(long)]
         config: Option<PathBuf>,
-        /// Enter the logs of a stopped member instead, after ZooKeeper has lost its data.
+        /// Register the logs of a stopped member again, after ZooKeeper has lost its data.
         #[arg(long)]
         rebuild: bool,
     },

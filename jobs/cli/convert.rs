@@ -11,7 +11,7 @@ use super::out;
 use crate::failure::Outcome;
 use crate::text::counted;
 
-/// Copy a plain dataset or a table into a new Iceberg table, or under other columns, positions included.
+/// Copy a dataset into a new Iceberg table, or into other columns. Loads into the copy continue at the same offsets.
 ///
 /// The old dataset is only read. Run the command again to take the runs that it has gained meanwhile.
 #[derive(Debug, Args)]

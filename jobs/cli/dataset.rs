@@ -14,7 +14,7 @@ use crate::failure::Failure;
 /// The option that selects some of a job's datasets.
 #[derive(Debug, Args)]
 pub(super) struct TopicFlag {
-    /// Only the dataset of this topic, or those that a pattern matches. May be repeated.
+    /// Use only the dataset of this topic, or of the topics that a pattern matches. May be repeated.
     #[arg(long)]
     pub(super) topic: Vec<String>,
 }

@@ -1,17 +1,22 @@
 //! `logferry docs`
 
 mod files;
+mod hits;
 #[cfg(test)]
 mod reference;
+mod search;
 mod sections;
+mod synonyms;
 
 use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
 
-use clap::{Args, Command, CommandFactory as _};
+use clap::{Args, CommandFactory as _};
+use loader_pipeline::error::NEXT_LINE;
 
-use self::sections::Section;
-use super::{Cli, out};
+use self::search::Index;
+use self::sections::{Section, words};
+use super::{Cli, examples, out};
 use crate::failure::{Failure, Outcome};
 
 /// Name and text of each page and systemd unit, as `build.rs` has found them.
@@ -54,14 +59,17 @@ const RENAMED: &[(&str, &str)] = &[
     ("zookeeper-consumers", "consumer-groups"),
 ];
 
-/// The most places or names that a search suggests.
-const MAX_SUGGESTIONS: usize = 8;
+/// The most words that a search without a result suggests.
+const MAX_SUGGESTIONS: usize = 5;
 
-/// Look up a page, a command or a heading in the manual, or list the pages.
+/// Search the manual, print one of its pages, or list the pages.
+///
+/// The name of a page or a command prints that page or that command's help. Any other words list the sections that
+/// fit them best.
 #[derive(Debug, Args)]
 pub(super) struct Docs {
-    /// Page (`job-file`), link to a page, command (`topics create`) or words of a heading (`iceberg`).
-    #[arg(value_name = "WORD")]
+    /// A page (`job-file`), a command (`topics create`), or words to search for (`max_past`, `dead letters`).
+    #[arg(value_name = "WORD", allow_hyphen_values = true)]
     words: Vec<String>,
     /// Write a man page for each command into this directory.
     #[arg(long, value_name = "DIR", conflicts_with = "words")]
@@ -86,26 +94,48 @@ fn list() -> std::io::Result<()> {
     })
 }
 
-/// Returns a page, or else a command's help or the best section, followed by the other places.
+/// Returns the page, the command's help or the section that the query names, or else the results of a search.
 fn find(query: &str) -> Result<String, Failure> {
     if let Some(text) = page(query) {
         return Ok(text.to_owned());
     }
-    let mut sections = sections::about(query, &PAGES).into_iter();
-    let text = if let Some(help) = help(query) {
-        help
-    } else {
-        let Section { page, text, .. } = sections.next().ok_or_else(|| not_found(query))?;
-        format!("{}\n\nFrom `logferry docs {page}`.\n", text.trim_end())
-    };
-    let others: String = sections
-        .take(MAX_SUGGESTIONS)
-        .map(|Section { page, heading, .. }| format!("\n  logferry docs {page:<20} # {heading}"))
-        .collect();
-    if others.is_empty() {
-        return Ok(text);
+    let sections = sections::all(&PAGES);
+    let help = help(query);
+    if let Some(section) = addressed(query, &sections).filter(|_| help.is_none()) {
+        return Ok(format!(
+            "{}\n\nFrom `logferry docs {}`.",
+            section.text.trim_end(),
+            section.page
+        ));
     }
-    Ok(format!("{text}\nSee also:{others}"))
+
+    let index = Index::new(&sections);
+    let found = index.search(query);
+    if let Some(help) = help {
+        let others = found
+            .hits
+            .iter()
+            .filter(|hit| hit.section.page != "commands");
+        return Ok(format!("{help}\nSee also:\n{}", hits::list(others.take(3))));
+    }
+    if found.hits.is_empty() {
+        return Err(not_found(query, &index));
+    }
+    let list = hits::list(found.hits.iter());
+    Ok(format!(
+        "The best sections for `{}`:\n{list}",
+        found.words.join(" ")
+    ))
+}
+
+/// Returns the section that a page's name and a heading identify, as in `loading dead-runs`.
+fn addressed<'a>(query: &str, sections: &'a [Section]) -> Option<&'a Section> {
+    let (page, heading) = query.split_once(' ')?;
+    let heading = words(heading);
+    let mut of_page = sections
+        .iter()
+        .filter(|section| section.page.eq_ignore_ascii_case(page));
+    of_page.find(|section| words(section.heading) == heading)
 }
 
 /// Returns the text of the page that a name or link refers to.
@@ -117,7 +147,7 @@ fn page(link: &str) -> Option<&'static str> {
 
 /// Returns the help of a command, such as `topics create`.
 fn help(query: &str) -> Option<String> {
-    let mut cli = Cli::command();
+    let mut cli = examples::add_to(Cli::command());
     cli.build();
     let mut command = &mut cli;
     for name in query.split(' ') {
@@ -126,57 +156,27 @@ fn help(query: &str) -> Option<String> {
     Some(command.render_long_help().to_string())
 }
 
-/// Lists the commands below `parent`, each with its whole name, which begins with `prefix`.
-fn commands<'a>(prefix: &str, parent: &'a Command) -> Vec<(String, &'a Command)> {
-    let mut found = Vec::new();
-    for command in parent.get_subcommands().filter(|one| !one.is_hide_set()) {
-        let name = format!("{prefix}{}", command.get_name());
-        found.push((name.clone(), command));
-        found.extend(commands(&format!("{name} "), command));
-    }
-    found
-}
-
-fn pages_mentioning(query: &str) -> Vec<&'static str> {
-    let wanted = sections::words(query);
-    let mentions = |text| {
-        !wanted.is_empty()
-            && sections::words(text)
-                .windows(wanted.len())
-                .any(|words| words == wanted)
-    };
-    let pages = PAGES.iter().filter(|(_, text)| mentions(text));
-    pages.map(|(name, _)| *name).take(MAX_SUGGESTIONS).collect()
-}
-
-/// Suggests the pages that mention the query, or else the names that are spelt most like it.
-fn not_found(query: &str) -> Failure {
-    let pages = PAGES.iter().chain(RENAMED);
-    let mut names: Vec<String> = pages.map(|(name, _)| (*name).to_owned()).collect();
-    names.extend(
-        commands("", &Cli::command())
-            .into_iter()
-            .map(|(name, _)| name),
-    );
-    names.extend(sections::all(&PAGES).flat_map(|section| sections::words(section.heading)));
-    let wanted = query.to_lowercase();
-    let distance = |name: &str| strsim::osa_distance(&wanted, name);
-    names.retain(|name| distance(name) <= (wanted.len() / 3).min(2));
-    names.sort_by_cached_key(|name| (distance(name), name.clone()));
-    names.dedup();
-    names.truncate(MAX_SUGGESTIONS);
-    let mentioning = pages_mentioning(&wanted);
-    let remedy = if !mentioning.is_empty() {
-        format!("look up a page that mentions it: {}", mentioning.join(", "))
-    } else if names.is_empty() {
-        "`logferry docs` lists the pages, and `logferry --help` the commands".to_owned()
+/// Suggests the words that are spelt most like those of the query, and lists the pages.
+fn not_found(query: &str, index: &Index) -> Failure {
+    let words = words(query);
+    let near = words
+        .iter()
+        .flat_map(|word| index.near(word, (word.len() / 2).min(3)));
+    let near = Vec::from_iter(near.take(MAX_SUGGESTIONS));
+    let mut remedy = if near.is_empty() {
+        "read one of these pages with `logferry docs PAGE`:".to_owned()
     } else {
-        format!("look up `{}`", names.join("` or `"))
+        format!(
+            "search for `{}`, or read one of these pages with `logferry docs PAGE`:",
+            near.join("` or `")
+        )
     };
-    Failure::usage(format!(
-        "the manual has no page, command or heading `{query}`"
-    ))
-    .try_this(remedy)
+
+    let names = Vec::from_iter(PAGES.iter().map(|(name, _)| *name));
+    for line in names.chunks(5) {
+        remedy = format!("{remedy}{NEXT_LINE}{}", line.join(", "));
+    }
+    Failure::usage(format!("the manual does not mention `{query}`")).try_this(remedy)
 }
 
 fn look_up(table: &[(&str, &'static str)], key: &str) -> Option<&'static str> {
@@ -187,8 +187,8 @@ fn look_up(table: &[(&str, &'static str)], key: &str) -> Option<&'static str> {
 }
 
 fn write_man_pages(dir: &Path) -> Result<(), Failure> {
-    let written =
-        std::fs::create_dir_all(dir).and_then(|()| clap_mangen::generate_to(Cli::command(), dir));
+    let written = std::fs::create_dir_all(dir)
+        .and_then(|()| clap_mangen::generate_to(examples::add_to(Cli::command()), dir));
     written.map_err(|error| {
         Failure::from(error)
             .concerning(format!("cannot write man pages to {}", dir.display()))

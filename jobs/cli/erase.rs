@@ -29,7 +29,7 @@ pub(super) struct Erase {
     /// A column, or the path of a field such as user.id; _key is the record's key. May be repeated.
     #[arg(long, required = true, value_name = "NAME")]
     field: Vec<String>,
-    /// A value whose rows go. May be repeated.
+    /// A value whose rows are removed. May be repeated.
     #[arg(long, allow_hyphen_values = true)]
     value: Vec<String>,
     /// A file with one value on each line; - is standard input.
@@ -38,8 +38,8 @@ pub(super) struct Erase {
     /// A file with a secret that `[privacy]` had before its present one. May be repeated.
     #[arg(long, value_name = "FILE")]
     earlier_secret: Vec<PathBuf>,
-    /// Also remove what cannot be judged: rows with a value inside an object at the end of the path, and rejected records
-    /// that are binary or have a value outside the field.
+    /// Also remove the doubtful cases: rows in which the field is an object that contains the value, and rejected
+    /// records that are binary or have the value in another field.
     #[arg(long)]
     unjudged: bool,
     /// Confirm that you have repeated all erasures that a rollback of the table may have undone. Without --execute, it has no effect.

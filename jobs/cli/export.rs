@@ -13,7 +13,7 @@ use super::rewind::run_number;
 use crate::failure::Outcome;
 use crate::text::counted;
 
-/// Copy the complete hours into one directory for each, with large files and `_SUCCESS`.
+/// Copy each complete hour into a directory of its own, with large files and a `_SUCCESS` marker.
 ///
 /// The job's `[export]` names the directories. Every load ends with an export, so this command is needed only to catch up or to
 /// undo one. It needs no broker, and can be killed at any time.

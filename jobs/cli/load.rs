@@ -19,7 +19,7 @@ use crate::failure::{Failure, Outcome};
 use crate::text::shell_quoted;
 use crate::{shutdown, stderr};
 
-/// Load new records into the job's dataset: one run, published with its offsets by one rename.
+/// Load a job's new records, and publish them together with their offsets as the dataset's next run.
 #[derive(Debug, Args)]
 #[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
 pub(super) struct LoadCommand {
@@ -39,10 +39,11 @@ pub(super) struct LoadCommand {
     /// Load from a cluster that is new to the dataset although this job has loaded from another one.
     #[arg(long)]
     accept_cluster: bool,
-    /// Continue topics that were replaced at the offsets in this file, with lines such as `page_views:0:401223`.
+    /// Continue recreated or moved topics at the offsets in this file, which has lines such as `page_views:0:401223`.
     #[arg(long, value_name = "FILE")]
     continue_at: Option<PathBuf>,
-    /// Go on with an Iceberg table that was rolled back, replaced or has lost a file, or whose rewound rows you have deleted.
+    /// Continue although the Iceberg table was rolled back or replaced, or has lost a file. After a rewind, it confirms
+    /// that you have deleted the rewound rows yourself.
     #[arg(long)]
     accept_table: bool,
     /// Skip these offsets and record that in the manifest; END is exclusive. May be repeated.

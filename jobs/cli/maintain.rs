@@ -23,17 +23,18 @@ pub(super) struct Maintain {
     /// current one, and fails queries that still read another.
     #[arg(long, value_name = "PERIOD")]
     snapshot_age: Option<Period>,
-    /// Also rewrite the files that lack the table's sort order or a bloom filter, and those that version 0.8.0 has merged or
-    /// rewritten, which ClickHouse cannot read.
+    /// Also rewrite the files that lack the table's sort order or a bloom filter, and older merged files that
+    /// ClickHouse cannot read.
     #[arg(long)]
     upgrade_files: bool,
     /// Compute the table of `[current]` again from the change log.
     #[arg(long)]
     rebuild_current: bool,
-    /// Remove the rows of that table that the database's newest snapshot lacks. The snapshot must have had no filter.
+    /// Remove the rows of the current-state table that are missing from Debezium's newest snapshot of the database.
+    /// That snapshot must have covered all rows.
     #[arg(long)]
     drop_stale_rows: bool,
-    /// Accept that table as it is, so that its present findings are no longer reported.
+    /// Accept the current-state table as it is, so that the problems found so far are no longer reported.
     #[arg(long)]
     accept_current: bool,
     #[command(flatten)]

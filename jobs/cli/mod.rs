@@ -17,6 +17,7 @@ mod demo;
 mod docs;
 mod drift;
 mod erase;
+mod examples;
 mod export;
 mod files;
 mod fix;
@@ -70,7 +71,7 @@ use crate::telemetry::{self, Lines};
     name = "logferry",
     version,
     propagate_version = true,
-    after_help = "`logferry demo` shows a complete load. `logferry docs` lists the pages of the manual, and `logferry docs errors` the exit codes.",
+    after_help = "`logferry demo` shows a complete load. `logferry docs WORDS` searches the manual, and `logferry docs errors` lists the exit codes.",
     max_term_width = help::WIDTH
 )]
 struct Cli {
@@ -125,10 +126,10 @@ enum Command {
 #[must_use]
 pub fn main() -> ExitCode {
     loader_dataset::failpoint::arm();
-    // The grouped help takes time to render, so only a command line that may print it is parsed again with it.
+    // The whole help takes time to render, so only a command line that may print it is parsed again with it.
     let matches = Cli::command()
         .try_get_matches()
-        .or_else(|_| help::by_task(Cli::command()).try_get_matches());
+        .or_else(|_| help::by_task(examples::add_to(Cli::command())).try_get_matches());
     if let Some((_, command)) = matches.as_ref().ok().and_then(clap::ArgMatches::subcommand)
         && let Ok(Some(file)) = command.try_get_one::<std::path::PathBuf>("job")
     {

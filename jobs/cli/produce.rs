@@ -56,7 +56,7 @@ pub(super) struct Produce {
     /// File of lines or Parquet, or a directory of them with `_SUCCESS`: local, `hdfs://` or `s3://`. Default: standard input.
     #[arg(long, short)]
     file: Option<PathBuf>,
-    /// Produce the files exactly once under this name: a repetition continues, or does nothing.
+    /// Produce the files exactly once. Repeating the command with the same name sends only what is still missing.
     #[arg(long, value_name = "NAME", requires = "file", conflicts_with_all = ["transactional", "audit"], value_parser = clap::builder::NonEmptyStringValueParser::new())]
     once: Option<String>,
     /// `lines`: any text. `json`: every line must be a JSON object; blank lines are skipped. `csv`: a table with a

@@ -11,7 +11,7 @@ use super::out;
 use crate::failure::Outcome;
 use crate::text::counted;
 
-/// Delete the data of old runs, or of old days; the manifests stay, and loads continue as before.
+/// Delete the data of old runs or old days. The manifests stay, so loads continue as before.
 #[derive(Debug, Args)]
 #[command(group = ArgGroup::new("keep").required(true).args(["keep_runs", "older_than", "before", "missing"]))]
 pub(super) struct Prune {
@@ -35,7 +35,8 @@ pub(super) struct Prune {
     /// With --missing: let a table drop its rows of the newest runs even if the source lacks them.
     #[arg(long, conflicts_with_all = ["keep_runs", "older_than", "before"])]
     accept_gap: bool,
-    /// With --missing: accept what `load --accept-table` and `rewind --accept-table` accept of an Iceberg table.
+    /// With --missing: continue although the Iceberg table was changed by others, as the same flag of `load` and
+    /// `rewind` does.
     #[arg(long, conflicts_with_all = ["keep_runs", "older_than", "before"])]
     accept_table: bool,
     /// With --missing: a job file for another cluster from which the table was loaded; may be repeated.

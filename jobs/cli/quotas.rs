@@ -29,7 +29,7 @@ pub(super) struct Quotas {
 enum QuotasSubcommand {
     /// List the quotas (the default).
     List,
-    /// Set limits, which hold on each broker.
+    /// Set the limits of a user or a client id. Each broker enforces them separately.
     Set {
         /// `producer_byte_rate` or `consumer_byte_rate` with a number or a size such as 50MB, or `request_percentage`.
         #[arg(required = true, value_name = "KEY=VALUE", value_parser = limit)]

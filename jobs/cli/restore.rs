@@ -35,9 +35,11 @@ use super::job_bar::JobBar;
 use super::out;
 use super::rewind::run_number;
 
-/// Fill topics from raw datasets, each record exactly once. A backup also gives them their settings and groups.
+/// Write the records of raw datasets back into topics, each exactly once. A backup also restores the topics' settings
+/// and the offsets of their consumer groups.
 ///
-/// logferry's broker gets the old offsets, and any other Kafka new ones. The command can be killed and repeated. See
+/// The records keep their offsets in logferry's broker, and get new ones in any other Kafka cluster. The command can be
+/// killed and repeated. See
 /// `logferry docs restore-a-topic`.
 #[derive(Debug, Args)]
 pub(super) struct Restore {

@@ -11,7 +11,7 @@ use super::{columns, out};
 use crate::failure::Outcome;
 use crate::text::counted;
 
-/// Decode the stored rejected records with today's job, and publish those that now fit.
+/// Decode the rejected records again with the current job file, and publish those that now fit its columns.
 ///
 /// It needs no broker. Exits with 76 while an alert on bad records stays open.
 #[derive(Debug, Args)]
@@ -20,7 +20,7 @@ pub(super) struct Retry {
     job: PathBuf,
     #[command(flatten)]
     topics: TopicFlag,
-    /// Only close the alert on bad records. They stay for a later retry.
+    /// Only close the alert on bad records. The records are kept for a later retry.
     #[arg(long)]
     acknowledge: bool,
     #[command(flatten)]

@@ -14,7 +14,8 @@ use crate::text::counted;
 
 /// Undo the newest runs: their data is deleted, and the next load reads their offsets again.
 ///
-/// Refuses unless the source still holds every record of these runs. An export loses the files that it has got since.
+/// Refuses unless the source still holds every record of these runs. Files that were exported from these runs are
+/// deleted too.
 #[derive(Debug, Args)]
 pub(super) struct RewindCommand {
     /// Job file.
@@ -34,7 +35,7 @@ pub(super) struct RewindCommand {
     /// Also rewind runs from which rows were erased; the next load stores those rows again.
     #[arg(long)]
     allow_erased: bool,
-    /// Go on although another engine has rewritten rows of these runs in the Iceberg table, which you have deleted.
+    /// Confirm that you have deleted the rows of these runs that another engine has rewritten in the Iceberg table.
     #[arg(long)]
     accept_table: bool,
     #[command(flatten)]

@@ -46,10 +46,10 @@ pub(super) struct StatusCommand {
     /// Also write the verdicts to this file, as a web page with a chart for each dataset.
     #[arg(long, value_name = "FILE")]
     html: Option<PathBuf>,
-    /// Override `health.max_lag`: the most offsets that a dataset may lack.
+    /// Override `health.max_lag`: how many offsets a dataset may be behind its topics.
     #[arg(long, value_name = "OFFSETS")]
     max_lag: Option<u64>,
-    /// Override `health.max_age`: how long a load or a table's update may be due, such as 2h.
+    /// Override `health.max_age`: how long a load or a table's update may be overdue, such as 2h.
     #[arg(long, value_name = "PERIOD")]
     max_age: Option<Period>,
     /// Override `health.max_silence`: how long a topic may get no record.

@@ -35,7 +35,7 @@ pub struct SchemaSource {
     /// URL of the schema registry. Its other settings are in `[registry]` of the client's file.
     #[arg(long, value_name = "URL")]
     pub registry: Option<String>,
-    /// The way in which a record names its schema. `single-object` and `bare` need no registry
+    /// How a record identifies its schema. `single-object` and `bare` need no registry
     /// [default: registry, if there is one].
     #[arg(long)]
     framing: Option<FramingArgument>,
@@ -55,7 +55,7 @@ enum FramingArgument {
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Format of the records")]
 pub struct FormatArguments {
-    /// Format of the values [default: by the other arguments; `init` and `sql` detect it].
+    /// Format of the values [default: the one that the other arguments imply; `init` and `sql` detect it].
     #[arg(long, value_parser = FORMATS)]
     format: Option<String>,
     /// The schema: an Avro file, a .proto file or a descriptor set, or with --format json a JSON Schema.
@@ -63,7 +63,7 @@ pub struct FormatArguments {
     schema: Option<PathBuf>,
     #[command(flatten)]
     pub source: SchemaSource,
-    /// The structure around each row [default: `init` and `sql` detect it].
+    /// The envelope that wraps each row, such as Debezium's [default: `init` and `sql` detect it].
     #[arg(long, value_parser = ["none", "connect", "debezium"])]
     envelope: Option<String>,
     /// Decode the keys in this format. The types from `short` to `uuid` are those of Java's serializers.

@@ -85,7 +85,7 @@ pub struct Sql {
     /// Threads of a query [default: all cores].
     #[arg(long, value_name = "N")]
     pub threads: Option<usize>,
-    /// Keep a filter, a projection or a join with lookup tables running on new records.
+    /// Keep running the statement on new records. It may filter, compute columns and join lookup tables.
     #[arg(long, short, group = "endless", requires = "text")]
     pub follow: bool,
     /// Keep running the statement, once for each closed window of this length.
@@ -114,7 +114,7 @@ pub struct Sql {
     /// A record whose event time is further ahead of the clock is bad [default: 1d].
     #[arg(long, requires = "window", value_name = "DURATION", value_parser = duration)]
     pub max_future: Option<Duration>,
-    /// The most that a time column is ahead of its record's timestamp; lets --from skip older records
+    /// How far the event time may be ahead of its record's timestamp, so that --from can skip older records
     /// [default: read them all].
     #[arg(long, requires_all = ["window", "from"], value_name = "DURATION", value_parser = duration)]
     pub max_lead: Option<Duration>,

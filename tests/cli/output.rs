@@ -105,7 +105,7 @@ fn docs(words: &[&str]) -> String {
 }
 
 #[test]
-fn docs_finds_pages_then_commands_then_headings() {
+fn docs_prints_a_page_or_the_help_of_a_command() {
     assert_eq!(
         docs(&["mirror"]),
         test_support::page("docs/reference/mirror.md")
@@ -115,30 +115,67 @@ fn docs_finds_pages_then_commands_then_headings() {
         let usage = format!("Usage: logferry {} ", command.join(" "));
         assert!(docs(command).contains(&usage), "{usage}");
     }
-    let section = docs(&["ICEBERG"]);
-    let heading = section.lines().next().unwrap().to_lowercase();
-    assert!(
-        heading.starts_with('#') && heading.contains("iceberg"),
-        "{section}"
-    );
-    assert!(
-        section.contains("\nSee also:\n  logferry docs "),
-        "{section}"
-    );
+}
+
+/// Returns the arguments that print each section that a search lists.
+fn found(query: &str) -> Vec<String> {
+    let listed = docs(&[query]);
+    let addresses = listed
+        .lines()
+        .filter_map(|line| line.strip_prefix("  logferry docs "));
+    addresses.map(str::to_owned).collect()
 }
 
 #[test]
-fn docs_suggests_near_names() {
-    for (word, remedy) in [
-        ("job-fiel", "`job-file`"),
-        ("topics craete", "`topics create`"),
-        ("icebreg", "`iceberg`"),
-        ("file_bytes", "job-file"),
-        ("zzzzzz", "lists the pages"),
-        ("", "lists the pages"),
+fn docs_finds_settings_flags_codes_problems_and_the_words_of_kafka() {
+    for (query, page) in [
+        ("max_past", "job-file"),
+        ("--accept-gap", "maintenance"),
+        ("76", "errors"),
+        ("export-behind", "problems"),
+        ("min.insync.replicas", "broker"),
+        ("dlq", "retry-bad-records"),
+        ("rollback", "maintenance"),
+        ("s3", "object-storage"),
+        ("lag", "load-monitoring"),
     ] {
-        let printed = logferry().args(["docs", word]).output().unwrap();
-        ends(&printed, 2, &["no page, command or heading", remedy]);
+        let found = found(query);
+        let mut pages = found
+            .iter()
+            .take(3)
+            .filter_map(|address| address.split(' ').next());
+        assert!(pages.any(|found| found == page), "{query}: {found:?}");
+    }
+}
+
+#[test]
+fn docs_prints_each_section_that_it_lists() {
+    for address in found("lease timeout") {
+        let section = docs(&Vec::from_iter(address.split(' ')));
+        assert!(
+            section.starts_with('#') && section.contains("lease"),
+            "{address}"
+        );
+    }
+}
+
+#[test]
+fn docs_forgives_spelling_case_and_punctuation() {
+    for query in ["Kerberos TICKET", "kerbreos tikcet", "(kerberos.*ticket[?"] {
+        assert_eq!(found(query), found("kerberos ticket"), "{query}");
+    }
+}
+
+#[test]
+fn docs_without_a_match_suggests_near_words_and_lists_the_pages() {
+    for (query, remedy) in [
+        ("izeburk", "search for `iceberg`"),
+        ("zzzzzzzz", "try: read one"),
+        ("", "try: read one"),
+        ("*", "try: read one"),
+    ] {
+        let printed = logferry().args(["docs", query]).output().unwrap();
+        ends(&printed, 2, &["does not mention", remedy, "job-file"]);
     }
 }
 

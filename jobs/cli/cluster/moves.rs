@@ -32,7 +32,8 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(15);
 
 #[derive(Debug, Args)]
 pub(super) struct MoveOptions {
-    /// Make the moves, and wait for them; begun ones go on after Ctrl-C. Without it the command only shows them.
+    /// Make the moves, and wait for them. Moves that have begun continue after Ctrl-C. Without it the command only
+    /// shows them.
     #[arg(long)]
     execute: bool,
     /// Bytes per second from one broker or disk to another; with 0, only the brokers' `catch_up_rate` limits moves between them.

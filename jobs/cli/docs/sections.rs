@@ -1,41 +1,35 @@
-//! The search of the manual's headings.
+//! Splits the manual's pages into sections.
 
 /// The name and the text of a page.
-type Page = (&'static str, &'static str);
+pub(super) type Page = (&'static str, &'static str);
 
 /// A heading and all that stands under it.
-#[derive(Debug)]
+#[derive(Clone, Copy, Debug)]
 pub(super) struct Section {
     pub(super) page: &'static str,
+    /// The first heading of the page.
+    pub(super) title: &'static str,
     pub(super) heading: &'static str,
+    /// The heading's line, and the text up to the end of the last subsection.
     pub(super) text: &'static str,
-    level: usize,
+    /// The text between the heading and the next heading of any level.
+    pub(super) body: &'static str,
 }
 
-/// Returns the sections in whose heading each word of the query begins a word.
-///
-/// A heading that equals the query comes first, then those with its whole words. Titles precede other headings.
-pub(super) fn about(query: &str, pages: &[Page]) -> Vec<Section> {
-    let wanted = words(query);
-    let matches = |section: &Section| {
-        let heading = words(section.heading);
-        let begins_word = |start: &String| heading.iter().any(|word| word.starts_with(start));
-        !wanted.is_empty() && wanted.iter().all(begins_word)
-    };
-    let mut found: Vec<Section> = all(pages).filter(matches).collect();
-    found.sort_by_cached_key(|section| {
-        let is_equal = section.heading.replace('`', "").eq_ignore_ascii_case(query);
-        let heading = words(section.heading);
-        let is_whole = wanted.iter().all(|word| heading.contains(word));
-        (!is_equal, !is_whole, section.level > 1)
-    });
-    found
+impl Section {
+    /// Returns the words after `logferry docs` that print this section.
+    pub(super) fn address(&self) -> String {
+        if self.heading == self.title {
+            return self.page.to_owned();
+        }
+        format!("{} {}", self.page, words(self.heading).join("-"))
+    }
 }
 
 /// Returns the sections of all pages but the systemd units, whose names have an extension.
-pub(super) fn all(pages: &[Page]) -> impl Iterator<Item = Section> {
+pub(super) fn all(pages: &[Page]) -> Vec<Section> {
     let markdown = pages.iter().filter(|(name, _)| !name.contains('.'));
-    markdown.copied().flat_map(of_page)
+    markdown.copied().flat_map(of_page).collect()
 }
 
 /// Splits a text into words in lower case.
@@ -47,27 +41,48 @@ pub(super) fn words(text: &str) -> Vec<String> {
         .collect()
 }
 
-fn of_page((page, text): Page) -> Vec<Section> {
+/// A heading's place in its page.
+struct Heading {
+    line: std::ops::Range<usize>,
+    level: usize,
+    text: &'static str,
+}
+
+fn headings(page: &'static str) -> Vec<Heading> {
     let (mut headings, mut start, mut is_code) = (Vec::new(), 0, false);
-    for line in text.split_inclusive('\n') {
+    for line in page.split_inclusive('\n') {
         is_code ^= line.trim_start().starts_with("```");
-        let heading = line.trim_start_matches('#');
-        let level = line.len() - heading.len();
+        let text = line.trim_start_matches('#');
+        let level = line.len() - text.len();
         if level > 0 && !is_code {
-            headings.push((start, level, heading.trim()));
+            headings.push(Heading {
+                line: start..start + line.len(),
+                level,
+                text: text.trim(),
+            });
         }
         start += line.len();
     }
-    let section = |&(start, level, heading)| {
-        let next = headings
-            .iter()
-            .find(|(at, other, _)| *at > start && *other <= level);
-        let text = text.get(start..next.map_or(text.len(), |(at, ..)| *at))?;
+    headings
+}
+
+fn of_page((page, text): Page) -> Vec<Section> {
+    let headings = headings(text);
+    let section = |heading: &Heading| {
+        // Returns where the next heading of at most this level begins.
+        let end = |level: usize| {
+            let mut later = headings
+                .iter()
+                .skip_while(|other| other.line.start < heading.line.end);
+            let next = later.find(|other| other.level <= level);
+            next.map_or(text.len(), |next| next.line.start)
+        };
         Some(Section {
             page,
-            heading,
-            text,
-            level,
+            title: headings.first()?.text,
+            heading: heading.text,
+            text: text.get(heading.line.start..end(heading.level))?,
+            body: text.get(heading.line.end..end(usize::MAX))?,
         })
     };
     headings.iter().filter_map(section).collect()
@@ -79,27 +94,16 @@ mod tests {
 
     #[test]
     fn a_section_includes_its_subsections_and_comments_are_no_headings() {
-        let pages = [
-            ("a", "# A\n## Runs\n```\n# runs\n```\n### Old\n## Next\n"),
+        let sections = all(&[
+            (
+                "a",
+                "# A\n## Old runs\n```\n# runs\n```\n### Old\n## Next\n",
+            ),
             ("a.timer", "# Runs\n"),
-        ];
-        let texts: Vec<_> = about("runs", &pages)
-            .iter()
-            .map(|found| found.text)
-            .collect();
-        assert_eq!(texts, ["## Runs\n```\n# runs\n```\n### Old\n"]);
-    }
-
-    #[test]
-    fn the_closest_heading_comes_first() {
-        let pages = [
-            ("a", "# Running\n## A run\n## Prune\n"),
-            ("b", "# One run\n## `Run`\n"),
-        ];
-        let headings: Vec<_> = about("run", &pages)
-            .iter()
-            .map(|found| found.heading)
-            .collect();
-        assert_eq!(headings, ["`Run`", "One run", "A run", "Running"]);
+        ]);
+        let addresses = Vec::from_iter(sections.iter().map(Section::address));
+        assert_eq!(addresses, ["a", "a old-runs", "a old", "a next"]);
+        assert_eq!(sections[1].text, "## Old runs\n```\n# runs\n```\n### Old\n");
+        assert_eq!(sections[1].body, "```\n# runs\n```\n");
     }
 }

@@ -22,14 +22,13 @@ use crate::supervisor::Supervisor;
 
 #[derive(Debug, Args)]
 pub(super) struct ContinuousFlags {
-    /// Load again at this interval, such as 10s, until SIGTERM, and maintain the tables. Releases up to 0.9.0 cannot open
-    /// such a table, unless the job has `iceberg.pack_runs = 0`.
+    /// Load again at this interval, such as 10s, until SIGTERM, and maintain the job's Iceberg tables between loads.
     #[arg(long, value_name = "PERIOD", conflicts_with_all = ["skip", "accept_gap", "accept_cluster", "accept_table", "continue_at", "plan_only", "dry_run", "on"])]
     pub(super) every: Option<Period>,
     /// With --every: serve /metrics, /healthz and /readyz at this address.
     #[arg(long, value_name = "HOST:PORT", requires = "every")]
     listen: Option<String>,
-    /// A further host name under which that address is asked. May be repeated.
+    /// With --listen: a further host name that requests to that address may use. May be repeated.
     #[arg(long, value_name = "NAME", requires = "listen")]
     host: Vec<String>,
     /// With --every: override `health.max_age` [default: three intervals, and at least 5m].

@@ -24,7 +24,7 @@ const MIN_MEMORY: u64 = 64 << 20;
 /// MapReduce kills a task that has been silent for ten minutes.
 const HEARTBEAT: Duration = Duration::from_secs(15);
 
-/// Run tasks of a stored plan, on any machine; they may be repeated.
+/// Run tasks of a stored plan on any machine. It is safe to run a task more than once.
 ///
 /// Without --plan, it runs the lines that `load --plan-only` prints, from standard input. It fits its memory to its
 /// YARN container or its cgroup.

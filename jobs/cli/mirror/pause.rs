@@ -27,7 +27,7 @@ pub(super) struct Pause {
     copies: CopyArgs,
 }
 
-/// Resume paused topics from the end of each copy, and confirm the gaps that they have.
+/// Resume paused topics from the end of each copy. This also acknowledges the gaps that the copies already have.
 #[derive(Debug, Args)]
 pub(super) struct Resume {
     #[command(flatten)]

@@ -1,4 +1,4 @@
-//! The `console` blocks of each page in `docs/guides`, pasted into one shell.
+//! The `console` blocks of the pages in `docs/guides`, pasted into one shell, one guide after another.
 //!
 //! A command follows `$ `, with its continued lines and its here-document. It must succeed, and print each of the lines
 //! below it, as [`shown`] compares them. These words stand for something else:
@@ -12,6 +12,7 @@
 
 mod shown;
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
@@ -47,6 +48,23 @@ fn every_guide_has_a_test() {
             !steps.is_empty() || is_tested_elsewhere,
             "no test runs {name}; give it a `console` block"
         );
+    }
+}
+
+/// The two tests below each have a broker of their own, and the README is tested elsewhere.
+#[test]
+fn no_two_guides_create_the_same_topic() {
+    let guides =
+        guides().map(|(_, steps)| steps.into_iter().map(|step| step.command + "\n").collect());
+    let mut taken = BTreeSet::new();
+    for script in guides.chain([test_support::page("README.md").to_owned()]) {
+        let created = script.split("logferry topics create ").skip(1);
+        let topics: BTreeSet<_> = created
+            .filter_map(|rest| rest.split_whitespace().next())
+            .collect();
+        for topic in topics {
+            assert!(taken.insert(topic.to_owned()), "two pages create {topic}");
+        }
     }
 }
 
@@ -113,14 +131,12 @@ fn steps(session: &str) -> Vec<Step> {
 }
 
 fn follow_all(on_hdfs: bool) {
-    let mut failed = Vec::new();
-    for (name, steps) in guides().filter(|(_, steps)| !steps.is_empty()) {
-        let needs_hdfs = steps.iter().any(|step| step.command.contains("hdfs://"));
-        if needs_hdfs == on_hdfs && catching(|| follow(&steps, on_hdfs)).is_err() {
-            failed.push(name);
-        }
-    }
-    assert!(failed.is_empty(), "{failed:?} failed, as shown above");
+    let needs_hdfs = |steps: &[Step]| steps.iter().any(|step| step.command.contains("hdfs://"));
+    let chosen = guides().filter(|(_, steps)| needs_hdfs(steps) == on_hdfs);
+    follow(
+        &Vec::from_iter(chosen.flat_map(|(_, steps)| steps)),
+        on_hdfs,
+    );
 }
 
 fn follow(steps: &[Step], on_hdfs: bool) {
@@ -135,7 +151,7 @@ fn follow(steps: &[Step], on_hdfs: bool) {
     }
     let ports = test_support::free_ports(7).unwrap();
     let commands = steps.iter().map(|step| {
-        with_ports(&step.command, &ports)
+        with_ports(&step.command, 9093, &ports)
             .replace("127.0.0.1:9092", &broker.address)
             .replace("/home/me", &home)
             .replace("hdfs:///warehouse", &format!("hdfs://{warehouse}"))
@@ -157,12 +173,12 @@ fn follow(steps: &[Step], on_hdfs: bool) {
     assert!(wrong.is_empty(), "{wrong}");
 }
 
-/// Replaces the numbers from 9093 on by `ports`.
-fn with_ports(command: &str, ports: &[u16]) -> String {
+/// Replaces the numbers from `first` on by `ports`.
+pub(super) fn with_ports(command: &str, first: u16, ports: &[u16]) -> String {
     let parts = command.split_inclusive(|c: char| !c.is_ascii_digit());
     let replaced = parts.map(|part| {
         let number = part.trim_end_matches(|c: char| !c.is_ascii_digit());
-        match (9093..)
+        match (first..)
             .zip(ports)
             .find(|(shown, _)| number.parse() == Ok(*shown))
         {

@@ -71,7 +71,8 @@ fn long_further_packages_of_the_debug_binary_are_installed_used_and_removed() {
 }
 
 #[test]
-#[ignore = "builds a release and needs micromamba, up to 90 minutes: tests/long packages"]
+#[ignore = "The release packages are built, and the demo runs on glibc 2.28. It needs micromamba. It may take up to \
+            90 minutes. Run: tests/long packages"]
 fn long_packages() {
     let packages = build(&[]);
     check_on_debian(packages.path());
@@ -92,7 +93,7 @@ fn long_packages() {
 }
 
 #[test]
-#[ignore = "installs a minimal Debian: tests/long image"]
+#[ignore = "The container image runs the demo as its user on a read-only root. Run: tests/long image"]
 fn long_image_runs_the_demo_as_its_user_on_a_read_only_root() {
     let out = build(&[
         "--fast",

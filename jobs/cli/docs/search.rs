@@ -1,0 +1,337 @@
+//! Ranks the manual's sections for a few words.
+//!
+//! The base is Okapi BM25. A section gains if the words stand together, and most if they stand in its heading or
+//! in the first cell of a table's row, which is where the manual defines a setting, a flag or an exit code.
+
+use std::collections::BTreeMap;
+
+use super::sections::{Section, words};
+use super::synonyms::SYNONYMS;
+
+/// BM25's usual parameters: how soon repetitions stop counting, and how much a section's length counts.
+const SATURATION: f64 = 1.2;
+const LENGTH_WEIGHT: f64 = 0.6;
+
+/// These words of a question say nothing about its subject.
+const FILLERS: [&str; 16] = [
+    "a", "an", "and", "can", "do", "does", "for", "how", "i", "in", "is", "my", "of", "the", "to",
+    "what",
+];
+
+/// The pages that users want less often than a guide or the reference, with the share of its score that a section keeps.
+const MINOR_PAGES: [(&str, f64); 13] = [
+    ("commands", 0.85),
+    ("compatibility", 0.7),
+    ("performance", 0.7),
+    ("older-upgrades", 0.5),
+    ("append-api", 0.5),
+    ("architecture", 0.5),
+    ("contributing", 0.5),
+    ("client-tests", 0.5),
+    ("data-paths", 0.5),
+    ("hdfs-faults", 0.5),
+    ("-protocol", 0.6),
+    ("walkthrough", 0.85),
+    ("cases", 0.3),
+];
+
+/// The result of a search.
+pub(super) struct Found {
+    /// The words that were searched, after their spelling was corrected.
+    pub(super) words: Vec<String>,
+    /// The best section comes first.
+    pub(super) hits: Vec<Hit>,
+}
+
+pub(super) struct Hit {
+    pub(super) section: Section,
+    /// The stems that have found the section.
+    pub(super) terms: Vec<String>,
+    score: f64,
+}
+
+/// The stems of a section's words.
+struct Entry {
+    section: Section,
+    title: Vec<String>,
+    heading: Vec<String>,
+    body: Vec<String>,
+    /// The first cell of each row of a table.
+    defined: Vec<Vec<String>>,
+}
+
+pub(super) struct Index {
+    entries: Vec<Entry>,
+    /// How often each word occurs.
+    vocabulary: BTreeMap<String, usize>,
+    average_length: f64,
+}
+
+impl Index {
+    pub(super) fn new(sections: &[Section]) -> Self {
+        let mut vocabulary = BTreeMap::new();
+        let mut read = |text: &str| {
+            let words = words(&without_links(text));
+            let stems = Vec::from_iter(words.iter().map(|word| stem(word)));
+            for word in words {
+                *vocabulary.entry(word).or_default() += 1;
+            }
+            stems
+        };
+
+        let entry = |section: &Section| {
+            let rows = section
+                .body
+                .lines()
+                .filter_map(|line| line.strip_prefix('|'));
+            Entry {
+                section: *section,
+                title: stems(&format!("{} {}", section.page, section.title)),
+                heading: read(section.heading),
+                body: read(section.body),
+                defined: rows
+                    .filter_map(|row| row.split('|').next())
+                    .map(stems)
+                    .collect(),
+            }
+        };
+        let entries: Vec<Entry> = sections.iter().map(entry).collect();
+
+        for word in SYNONYMS.iter().flat_map(|(typed, _)| words(typed)) {
+            vocabulary.entry(word).or_default();
+        }
+        let length: usize = entries.iter().map(|entry| entry.body.len()).sum();
+        let average_length = real(length.max(1)) / real(entries.len().max(1));
+        Self {
+            entries,
+            vocabulary,
+            average_length,
+        }
+    }
+
+    pub(super) fn search(&self, query: &str) -> Found {
+        let words = Vec::from_iter(words(query).iter().filter_map(|word| self.corrected(word)));
+        let typed = Vec::from_iter(words.iter().map(|word| stem(word)));
+
+        // The scores of different wordings are not comparable, so the best section of each gets the same score.
+        let mut hits = Vec::new();
+        for terms in translations(&typed).iter().chain([&typed]) {
+            let mut ranked = self.rank(terms);
+            let best = ranked.iter().map(|hit| hit.score).fold(0.0, f64::max);
+            ranked.iter_mut().for_each(|hit| hit.score /= best);
+            hits.extend(ranked);
+        }
+
+        hits.sort_by(|one, other| other.score.total_cmp(&one.score));
+        let mut seen = std::collections::BTreeSet::new();
+        hits.retain(|hit| seen.insert(hit.section.address()));
+        Found { words, hits }
+    }
+
+    /// Lists the manual's words that are at most `edits` away from `word`: the nearest first, and then the commonest.
+    pub(super) fn near(&self, word: &str, edits: usize) -> Vec<&str> {
+        let mut near = Vec::new();
+        for (known, count) in &self.vocabulary {
+            if known.len().abs_diff(word.len()) <= edits {
+                near.push((
+                    strsim::osa_distance(word, known),
+                    std::cmp::Reverse(count),
+                    known.as_str(),
+                ));
+            }
+        }
+        near.retain(|(distance, ..)| *distance <= edits);
+        near.sort_unstable();
+        near.into_iter().map(|(.., known)| known).collect()
+    }
+
+    /// Returns the word if the manual has some form of it, or else the word that was probably meant.
+    fn corrected(&self, word: &str) -> Option<String> {
+        let wanted = stem(word);
+        let is_form = |known: &String| known.starts_with(&wanted) && stem(known) == wanted;
+        if self.vocabulary.contains_key(word) || self.vocabulary.keys().any(is_form) {
+            return Some(word.to_owned());
+        }
+
+        // Another number is never what was meant.
+        let edits = if word.contains(|c: char| c.is_ascii_digit()) {
+            0
+        } else {
+            (word.len() / 4).min(2)
+        };
+        self.near(word, edits)
+            .first()
+            .map(|known| (*known).to_owned())
+    }
+
+    fn rank(&self, terms: &[String]) -> Vec<Hit> {
+        let mut telling = Vec::from_iter(
+            terms
+                .iter()
+                .filter(|term| !FILLERS.iter().any(|filler| stem(filler) == **term)),
+        );
+        if telling.is_empty() {
+            telling.extend(terms);
+        }
+        let weights = Vec::from_iter(telling.into_iter().map(|term| (term, self.rarity(term))));
+
+        let hits = self.entries.iter().map(|entry| Hit {
+            section: entry.section,
+            terms: terms.to_vec(),
+            score: entry.score(terms, &weights, self.average_length),
+        });
+        hits.filter(|hit| hit.score > 0.0).collect()
+    }
+
+    /// Returns the term's inverse document frequency.
+    fn rarity(&self, term: &String) -> f64 {
+        let having = self
+            .entries
+            .iter()
+            .filter(|entry| entry.body.contains(term));
+        (1.0 + real(self.entries.len()) / (real(having.count()) + 0.5)).ln()
+    }
+}
+
+impl Entry {
+    fn score(&self, phrase: &[String], weights: &[(&String, f64)], average_length: f64) -> f64 {
+        let length = 1.0 - LENGTH_WEIGHT + LENGTH_WEIGHT * real(self.body.len()) / average_length;
+        let frequency = |count: usize| real(count) / (real(count) + SATURATION * length);
+        let bonus = |applies: bool, amount: f64| if applies { amount } else { 0.0 };
+
+        let (mut score, mut matched, mut total) = (0.0, 0.0, 0.0);
+        for (term, weight) in weights {
+            let count = self.body.iter().filter(|word| word == term).count();
+            let here = frequency(count)
+                + bonus(self.heading.contains(term), 0.7)
+                + bonus(self.title.contains(term), 0.3);
+            score += weight * here;
+            matched += bonus(here > 0.0, *weight);
+            total += weight;
+        }
+        if matched == 0.0 {
+            return 0.0;
+        }
+
+        // A cell such as `grouping.max_past` defines its last words.
+        let together = |text: &[String]| {
+            text.windows(phrase.len())
+                .filter(|part| *part == phrase)
+                .count()
+        };
+        let is_defined = self.defined.iter().any(|cell| {
+            cell.ends_with(phrase) && cell.len() <= phrase.len() + 1
+                || cell.starts_with(phrase) && phrase.len() > 1
+        });
+        score += total
+            * (bonus(
+                phrase.len() > 1,
+                frequency(together(&self.body)) + bonus(together(&self.heading) > 0, 0.4),
+            ) + bonus(self.heading == phrase, 0.4)
+                + bonus(is_defined, 0.45));
+
+        let minor = MINOR_PAGES
+            .iter()
+            .find(|(end, _)| self.section.page.ends_with(end));
+        score * (matched / total).powi(2) * minor.map_or(1.0, |(_, share)| *share)
+    }
+}
+
+/// Returns the terms once for each synonym among them, with the manual's words in its place.
+fn translations(terms: &[String]) -> Vec<Vec<String>> {
+    let translate = |(typed, ours): &(&str, &str)| {
+        typed.split(',').map(stems).find_map(|typed| {
+            let at = terms.windows(typed.len()).position(|part| part == typed)?;
+            Some(
+                [
+                    terms.get(..at)?,
+                    &stems(ours),
+                    terms.get(at + typed.len()..)?,
+                ]
+                .concat(),
+            )
+        })
+    };
+    SYNONYMS.iter().filter_map(translate).collect()
+}
+
+pub(super) fn stems(text: &str) -> Vec<String> {
+    words(text).iter().map(|word| stem(word)).collect()
+}
+
+/// Removes the ending of an English word, so that `merge`, `merges`, `merged` and `merging` are one term.
+fn stem(word: &str) -> String {
+    let mut stem = word;
+    for endings in [&["s"][..], &["ing", "ed", "ion"], &["e"], &["y", "i"]] {
+        let shorter = endings.iter().find_map(|ending| stem.strip_suffix(ending));
+        stem = shorter.filter(|shorter| shorter.len() >= 3).unwrap_or(stem);
+    }
+    stem.to_owned()
+}
+
+/// Replaces each Markdown link by its text.
+pub(super) fn without_links(text: &str) -> String {
+    let mut parts = text.split("](");
+    let mut plain = parts.next().unwrap_or_default().to_owned();
+    for part in parts {
+        if let Some(bracket) = plain.rfind('[') {
+            plain.remove(bracket);
+        }
+        plain += part.split_once(')').map_or(part, |(_, rest)| rest);
+    }
+    plain
+}
+
+fn real(count: usize) -> f64 {
+    f64::from(u32::try_from(count).unwrap_or(u32::MAX))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::sections;
+    use super::*;
+
+    const PAGES: [sections::Page; 2] = [
+        (
+            "loads",
+            "# Loads\nA load may use `max_past`, and see [past](max.md) runs.\n\
+             ## Keys\n| `grouping.max_past` | The oldest event time. |\n| `other` | Not the past. |\n\
+             ## Rejected records\nThey are kept.\n## Merging\nFiles grow.\n",
+        ),
+        (
+            "tables",
+            "# Tables\nA load merges files, and rejects nothing.\n",
+        ),
+    ];
+
+    fn found(query: &str) -> Vec<String> {
+        let hits = Index::new(&sections::all(&PAGES)).search(query).hits;
+        hits.iter().map(|hit| hit.section.address()).collect()
+    }
+
+    #[test]
+    fn a_definition_or_a_heading_precedes_a_mention() {
+        assert_eq!(found("max_past"), ["loads keys", "loads"]);
+        assert_eq!(found("merged"), ["loads merging", "tables"]);
+    }
+
+    #[test]
+    fn case_spelling_punctuation_and_synonyms_do_not_matter() {
+        for query in [
+            "REJECTED Records",
+            "rejceted recrods",
+            "(rejected.*records?",
+            "dlq",
+            "what is a DLQ?",
+        ] {
+            assert_eq!(found(query)[0], "loads rejected-records", "{query}");
+        }
+    }
+
+    #[test]
+    fn nothing_is_found_without_a_known_word() {
+        for query in ["", ".*", "zzzzzz", "md", "7"] {
+            assert_eq!(found(query), [""; 0], "{query}");
+        }
+    }
+}
