@@ -18,7 +18,8 @@ const SESSION: &str = "2s";
 const KILLS: usize = 6;
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "prints times: tests/long cluster_failover"]
+#[ignore = "The gap in writes is measured after a kill and during a rolling restart. \
+            Run: tests/long cluster_failover"]
 async fn long_cluster_failover() -> Result<()> {
     let settings = Settings {
         zookeeper: test_support::zookeeper().address(),

@@ -25,7 +25,7 @@ const SESSION: Duration = Duration::from_secs(6);
 const IDLE: Duration = Duration::from_secs(60);
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "prints times: tests/long cluster_partitions"]
+#[ignore = "The failover of 10,000 partitions is measured. Run: tests/long cluster_partitions"]
 async fn long_cluster_partitions() -> Result<()> {
     let zookeeper = ZooKeeper::start(&ZooKeeperOptions::default())?;
     let settings = Settings {

@@ -128,7 +128,7 @@ fn the_suite_of_franz_go_passes_but_for_what_is_allowed() {
 }
 
 #[test]
-#[ignore = "the suite against three brokers: tests/long cluster_kgo"]
+#[ignore = "The test suite of franz-go runs against three brokers. Run: tests/long cluster_kgo"]
 fn long_cluster_kgo() {
     check(&Target::our_cluster());
 }
@@ -155,7 +155,8 @@ fn check(target: &Target) {
 }
 
 #[test]
-#[ignore = "the counts beside ours, for the document: tests/long kgo"]
+#[ignore = "The test suite of franz-go runs against Apache Kafka, as a reference for our broker's results. \
+            Run: tests/long kgo"]
 fn long_kgo_apache_kafka() {
     let (outcomes, printed) = run(&Target::ApacheKafka);
     println!("franz-go pkg/kgo, Apache Kafka: {}", count(&outcomes));

@@ -60,7 +60,7 @@ macro_rules! smokes {
 
         mod our_cluster {
             $(#[test]
-            #[ignore = "a cluster for each client: tests/long cluster_client"]
+            #[ignore = "The eight clients run against three brokers. Run: tests/long cluster_client"]
             fn $long() {
                 super::check(super::Client::$client, &super::Target::our_cluster());
             })*
@@ -68,7 +68,8 @@ macro_rules! smokes {
 
         mod long_reference_clients {
             $(#[test]
-            #[ignore = "checks the clients' programs, not logferry: tests/long reference_clients"]
+            #[ignore = "The programs of the eight clients run against Apache Kafka, which checks the programs \
+                        themselves. Run: tests/long reference_clients"]
             fn $test() {
                 super::check(super::Client::$client, &super::Target::ApacheKafka);
             })*

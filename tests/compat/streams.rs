@@ -41,7 +41,8 @@ fn long_further_word_count_is_exact_after_one_kill() {
 }
 
 #[test]
-#[ignore = "minutes: tests/long streams"]
+#[ignore = "Kafka Streams counts words exactly once through 12 rounds of kills of its instances and the broker. \
+            Run: tests/long streams"]
 fn long_streams_ours() {
     campaign(Target::ours());
 }
@@ -53,7 +54,8 @@ fn long_streams_apache_kafka() {
 }
 
 #[test]
-#[ignore = "minutes: tests/long cluster_streams"]
+#[ignore = "Kafka Streams counts words exactly once on three brokers, while its instances and the brokers are \
+            killed. Run: tests/long cluster_streams"]
 fn long_cluster_streams() {
     campaign(Target::our_cluster());
 }

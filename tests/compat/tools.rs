@@ -39,7 +39,8 @@ const RECORDS: &str = "3000";
 const PATIENCE: Duration = Duration::from_secs(60);
 
 #[test]
-#[ignore = "some minutes of JVMs: tests/long tools"]
+#[ignore = "Kafka's command-line tools work with our broker, also for ACLs, quotas, users and transactions. \
+            Run: tests/long tools"]
 fn long_tools_ours() {
     let problems = run_all(&Target::ours());
     assert!(problems.is_empty(), "{}", problems.join("\n\n"));
@@ -53,7 +54,7 @@ fn long_tools_apache_kafka() {
 }
 
 #[test]
-#[ignore = "some minutes of JVMs: tests/long cluster_tools"]
+#[ignore = "Kafka's command-line tools run against three brokers. Run: tests/long cluster_tools"]
 fn long_cluster_tools() {
     let target = Target::our_cluster();
     let problems = run_all(&target).join("\n\n");

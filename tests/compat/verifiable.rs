@@ -25,7 +25,7 @@ const PRODUCER: &str = "enable.idempotence=true\nretries=2147483647\ndelivery.ti
      request.timeout.ms=5000\nmax.in.flight.requests.per.connection=5\nreconnect.backoff.max.ms=200\n";
 
 #[test]
-#[ignore = "minutes: tests/long verifiable"]
+#[ignore = "Kafka's verifiable producer and consumer run while the broker is killed. Run: tests/long verifiable"]
 fn long_verifiable_ours() {
     check(Target::ours());
 }
@@ -37,7 +37,8 @@ fn long_verifiable_apache_kafka() {
 }
 
 #[test]
-#[ignore = "minutes: tests/long cluster_verifiable"]
+#[ignore = "Kafka's verifiable producer and consumer run while the brokers of a cluster are killed. \
+            Run: tests/long cluster_verifiable"]
 fn long_cluster_verifiable() {
     check(Target::our_cluster());
 }

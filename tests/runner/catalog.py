@@ -34,6 +34,12 @@ class LongTest:
         return named[1] if named else None
 
     @property
+    def description(self) -> str | None:
+        """The sentences about the whole group, which one of its tests has before `Run: tests/long`."""
+        sentences, found, _ = self.reason.partition(" Run: tests/long ")
+        return sentences if found else None
+
+    @property
     def limit_seconds(self) -> int:
         """The limit that the reason states, as in `up to 60 minutes`, or else the default."""
         stated = re.search(r"up to (\d+) (minute|second)s?", self.reason)

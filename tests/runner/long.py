@@ -67,6 +67,16 @@ def list_groups(tests: list[LongTest]) -> str:
     return textwrap.fill(" ".join(groups), initial_indent="  ", subsequent_indent="  ", width=100)
 
 
+def describe_groups(tests: list[LongTest]) -> str:
+    paragraphs = []
+    for group in sorted({test.group for test in tests if test.group}):
+        members = [test for test in tests if test.group == group]
+        text = " ".join(test.description for test in members if test.description) or "It has no description."
+        count = "1 test" if len(members) == 1 else f"{len(members)} tests"
+        paragraphs.append(f"{group} ({count})\n" + textwrap.indent(textwrap.fill(text, width=96), "    "))
+    return "\n".join(paragraphs)
+
+
 def log_of(test: LongTest, folder: Path) -> Path:
     return folder / f"{test.name.replace('::', '.')}.log"
 
@@ -153,7 +163,7 @@ def main() -> int:
     else:
         known = build_and_list()
     if arguments.group is None and not arguments.all:
-        print(f"{parser.format_usage()}\nThe groups of the {len(known)} long tests are:\n{list_groups(known)}")
+        print(f"{parser.format_usage()}\nThe groups of the {len(known)} long tests are:\n\n{describe_groups(known)}")
         return 0
 
     tests = select(known, arguments.group or "")

@@ -100,7 +100,8 @@ fn described(
 }
 
 #[test]
-#[ignore = "compares with Kafka: tests/long broker_settings"]
+#[ignore = "Settings and compression behave as in Apache Kafka, and an earlier release opens what was stored. \
+            Run: tests/long broker_settings"]
 fn long_broker_settings_are_described_as_kafka_describes_them() {
     let kafka = Kafka::start(&KafkaOptions::default()).unwrap();
     let site = Site::new(1);

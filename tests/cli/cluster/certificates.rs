@@ -222,7 +222,7 @@ fn connect_with_java(kafka: &Kafka, files: &[String]) -> Vec<String> {
 }
 
 #[test]
-#[ignore = "compares with Kafka and its Java client: tests/long certificates"]
+#[ignore = "We trust the certificates that Apache Kafka and its Java client trust. Run: tests/long certificates"]
 fn long_certificates_get_the_verdicts_of_kafka() {
     let dir = tempfile::tempdir().unwrap();
     let folders: Vec<PathBuf> = RECIPES

@@ -256,7 +256,8 @@ fn kafkas_tool_moves_a_log_between_disks_through_a_kill() {
 }
 
 #[test]
-#[ignore = "takes minutes: tests/long disk_moves"]
+#[ignore = "Kafka's tool moves a log between disks under Java's producer, through ten kills. \
+            Run: tests/long disk_moves"]
 fn long_disk_moves_under_a_producer_survive_ten_kills() {
     moves_through_kills("", 10);
     moves_through_kills(&(new_cluster() + "replication_factor = 1\n"), 10);

@@ -82,7 +82,8 @@ fn files_that_differ_are_critical_before_a_takeover_which_shortens_nothing_in_ka
 }
 
 #[test]
-#[ignore = "builds an earlier release once: tests/long mirror_versions"]
+#[ignore = "Mirrors and brokers of earlier releases, which the first run builds, work with today's. \
+            Run: tests/long mirror_versions"]
 fn long_mirror_versions_no_takeover_from_or_by_0_9_shortens_a_copy() {
     let earlier = releases::binary(releases::V0_9).unwrap();
     for earlier_mirror in ["first", "second"] {

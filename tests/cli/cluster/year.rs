@@ -208,7 +208,8 @@ fn new_disk(site: &Site, name: &str) {
 }
 
 #[test]
-#[ignore = "tests/long mirrored_year"]
+#[ignore = "Mirrors and loads go through the mishaps of a year. Whenever the checks pass, DuckDB must find every \
+            record once. Run: tests/long mirrored_year"]
 #[expect(
     clippy::disallowed_methods,
     reason = "certificates expire by the real clock"

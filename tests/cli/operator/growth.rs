@@ -107,7 +107,8 @@ fn grows_in_proportion(round: impl Fn(&Node) -> [f64; 2]) {
 }
 
 #[test]
-#[ignore = "measures CPU time: tests/long growth"]
+#[ignore = "Ten times the topics, ACLs or schemas cost a broker or a registry at most 12 times the CPU time and the \
+            bytes. Run: tests/long growth"]
 fn long_growth_of_topics() {
     grows_in_proportion(|node| {
         ratios("topics", node.process.as_ref().unwrap(), 400, |numbers| {

@@ -69,7 +69,8 @@ fn a_few_faults_lose_double_and_disorder_nothing() -> Result<()> {
 }
 
 #[test]
-#[ignore = "takes a quarter of an hour: tests/long cluster_campaign"]
+#[ignore = "Three brokers and three ZooKeeper nodes go through 300 steps of faults under idempotent load. \
+            Run: tests/long cluster_campaign"]
 fn long_cluster_campaign() -> Result<()> {
     let started = Instant::now();
     let (seeds, totals) = (Mutex::new(seeds(0..30)?), Mutex::default());

@@ -66,13 +66,15 @@ fn a_few_kills_leave_each_transaction_whole_or_unseen() -> Result<()> {
 }
 
 #[test]
-#[ignore = "takes some minutes: tests/long transactions_one"]
+#[ignore = "A broker and its transactional producers are killed hundreds of times. A reader, the groups' offsets and \
+            a dataset must agree with what the producers recorded. Run: tests/long transactions_one"]
 fn long_transactions_one() -> Result<()> {
     run(ONE, seeds(0..5)?)
 }
 
 #[test]
-#[ignore = "takes some minutes: tests/long transactions_three"]
+#[ignore = "The same kills as in `transactions_one` hit a cluster of three brokers. \
+            Run: tests/long transactions_three"]
 fn long_transactions_three() -> Result<()> {
     let plan = Plan {
         name: "transactions-three",

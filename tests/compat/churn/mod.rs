@@ -30,7 +30,8 @@ fn long_further_members_of_three_clients_move_to_the_new_protocol_and_back() {
 }
 
 #[test]
-#[ignore = "minutes: tests/long churn"]
+#[ignore = "100 members of three clients come and go under each group protocol, and a live group moves to the new \
+            protocol and back. Run: tests/long churn"]
 fn long_churn_ours() {
     campaign("our broker", Target::ours);
 }
@@ -42,7 +43,7 @@ fn long_churn_apache_kafka() {
 }
 
 #[test]
-#[ignore = "minutes: tests/long cluster_churn"]
+#[ignore = "Members of a consumer group come and go on a cluster of three brokers. Run: tests/long cluster_churn"]
 fn long_cluster_churn() {
     campaign("three of our brokers", Target::our_cluster);
 }

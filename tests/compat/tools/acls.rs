@@ -32,7 +32,8 @@ fn each_request_gets_the_verdict_of_apache_kafka() {
 }
 
 #[test]
-#[ignore = "some minutes: tests/long acls"]
+#[ignore = "4,000 generated cases of ACLs and requests get the same verdicts as in Apache Kafka. \
+            Run: tests/long acls"]
 fn long_acls() {
     let named = named_seeds();
     let verdicts = compare(false, named.as_ref().unwrap_or(&(0..2000)));

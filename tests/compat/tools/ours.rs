@@ -15,7 +15,8 @@ const ACLS: &str = "org.apache.kafka.tools.AclCommand";
 const TRANSACTIONS: &str = "org.apache.kafka.tools.TransactionsCommand";
 
 #[test]
-#[ignore = "some minutes of JVMs: tests/long commands"]
+#[ignore = "Each of the operator's commands leaves the same state as Kafka's tool, on our broker and on Apache \
+            Kafka. Run: tests/long commands"]
 fn long_commands_ours() {
     let target = Target::ours();
     groups(&Pair::new(target.address()));

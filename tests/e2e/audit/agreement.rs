@@ -66,7 +66,7 @@ fn readers_agree_on_a_table() {
 }
 
 #[test]
-#[ignore = "20 seeds; run: tests/long agreement [--seeds A..B]"]
+#[ignore = "All readers of a dataset see the same rows, for 20 seeds. Run: tests/long agreement [--seeds A..B]"]
 fn long_agreement() {
     for seed in seeds(0..20) {
         play(seed, Kind::Plain);

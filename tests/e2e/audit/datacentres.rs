@@ -50,7 +50,8 @@ fn long_further_faults_of_three_datacentres_are_named_in_short_windows() {
 }
 
 #[test]
-#[ignore = "eleven minutes; run: tests/long audit"]
+#[ignore = "The audit follows three datacentres for eleven minutes, while records are lost, doubled, delayed and \
+            rejected. Run: tests/long audit"]
 fn long_audit() {
     run(100_000, 20_000, 900);
 }

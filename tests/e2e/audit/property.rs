@@ -29,7 +29,8 @@ fn complete_means_loaded_and_the_state_changes_no_verdict() {
 }
 
 #[test]
-#[ignore = "a campaign; run: tests/long evidence [--seeds A..B]"]
+#[ignore = "The audit's evidence is lost, late, unreadable, forbidden or rolled back, for 60 seeds. A complete hour \
+            must be loaded, and the audit's state must change no verdict. Run: tests/long evidence [--seeds A..B]"]
 fn long_evidence() {
     run(seeds(2..62));
 }

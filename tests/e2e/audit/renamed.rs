@@ -175,7 +175,8 @@ const FAULTS: usize = 100;
 const NAMES: [&str; 3] = ["dc1", "dc2", "dc3"];
 
 #[test]
-#[ignore = "a campaign; run: tests/long three_datacentres [--seeds A..B]"]
+#[ignore = "Kafka 2.5, Kafka 4.3 and our broker feed one dataset through a cluster of three, under 100 kills and \
+            pauses and with transactional producers. Run: tests/long three_datacentres [--seeds A..B]"]
 fn long_three_datacentres() {
     seeds(0..1).for_each(|seed| Deployment::start().survive(seed));
 }

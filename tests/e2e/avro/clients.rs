@@ -143,7 +143,8 @@ print(json.dumps([[r['id'], r['amount'], r['price'], dict(r['tags'] or []).get('
 }
 
 #[test]
-#[ignore = "fetches Spark, 450 MB: tests/long spark"]
+#[ignore = "Spark reads datasets with three versions of a schema, in Avro, Protobuf and JSON Schema, and dates in \
+            the year 1. Run: tests/long spark"]
 fn long_spark() {
     let job = three_versions(&Governed::start());
     assert_eq!(select_with_spark(&job, &COLUMNS), rows_of_three_versions());

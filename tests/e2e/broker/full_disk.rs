@@ -17,7 +17,8 @@ fn fill(path: &Path) {
 }
 
 #[test]
-#[ignore = "takes minutes: tests/long full_disk"]
+#[ignore = "A broker that was killed on a full disk starts, serves reads and deletes topics. \
+            Run: tests/long full_disk"]
 fn long_full_disk_after_a_kill_still_serves_reads_and_deletions() {
     // Larger than the free space that the broker reserves.
     let disk = Tmpfs::mount(128 << 20).unwrap();

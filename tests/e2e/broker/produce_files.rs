@@ -190,7 +190,8 @@ fn a_name_is_produced_once_and_only_with_its_files_and_its_topic() {
 }
 
 #[test]
-#[ignore = "fetches Spark, 450 MB: tests/long spark_output"]
+#[ignore = "A directory that Spark has written to HDFS is produced exactly once, through kills. \
+            Run: tests/long spark_output"]
 fn long_spark_output_on_hdfs_is_produced_once() {
     let (hdfs, ours, topic) = (
         test_support::hdfs(),

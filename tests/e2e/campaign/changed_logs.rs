@@ -78,7 +78,8 @@ fn long_further_logs_change_on_kafka_2_5() {
 }
 
 #[test]
-#[ignore = "a campaign; run: tests/long changed_logs [--seeds A..B]"]
+#[ignore = "Topics are recreated and datasets move between source and copy, on our broker, Kafka 4.3 and Kafka 2.5, \
+            under kills, compaction, retention, transactions and skips. Run: tests/long changed_logs [--seeds A..B]"]
 fn long_changed_logs() {
     on_our_broker(seeds(0..6));
     on_kafka(None, seeds(0..6));

@@ -104,7 +104,9 @@ fn a_load_with_a_wrong_clock_plans_by_it() {
 }
 
 #[test]
-#[ignore = "a campaign; run: tests/long campaign [--seeds A..B]"]
+#[ignore = "Each of 50 seeds produces records and runs loads under faults: kills, pauses, clock jumps, cut or silent \
+            connections, safe mode, quotas, retention, new partitions and transactions. \
+            Run: tests/long campaign [--seeds A..B]"]
 fn long_campaign() {
     campaign(
         crate::harness::seeds(0..50).map(Plan::of),
@@ -114,7 +116,8 @@ fn long_campaign() {
 }
 
 #[test]
-#[ignore = "a campaign; run: tests/long avro [--seeds A..B]"]
+#[ignore = "The fault campaign runs on Avro topics, with a registry that is killed about once a second. \
+            Run: tests/long avro [--seeds A..B]"]
 fn long_avro() {
     let with_avro = |seed| Plan {
         is_avro: true,

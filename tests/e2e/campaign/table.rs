@@ -242,20 +242,23 @@ fn campaign(kind: &str, server: Option<(String, &'static str)>) {
 }
 
 #[test]
-#[ignore = "fetches Spark, 450 MB: tests/long table_faults_by_path"]
+#[ignore = "The fault campaign runs on a table without a catalog, beside maintenance, erasures and Spark. \
+            Run: tests/long table_faults_by_path"]
 fn long_table_faults_by_path() {
     campaign("hadoop", None);
 }
 
 #[test]
-#[ignore = "fetches Spark, 450 MB: tests/long table_faults_in_rest_catalog"]
+#[ignore = "The fault campaign runs on a table in a REST catalog, beside maintenance, erasures and Spark. \
+            Run: tests/long table_faults_in_rest_catalog"]
 fn long_table_faults_in_rest_catalog() {
     let catalog = RestCatalog::start().unwrap();
     campaign("rest", Some((catalog.url(), "db")));
 }
 
 #[test]
-#[ignore = "fetches Spark, 450 MB: tests/long table_faults_in_hive_3"]
+#[ignore = "The fault campaign runs on a table in Metastore 3, beside maintenance, erasures and Spark. \
+            Run: tests/long table_faults_in_hive_3"]
 fn long_table_faults_in_hive_3() {
     // Nothing can be fetched in the Metastore's network.
     drop((program("", true), jars::ICEBERG_SPARK.fetch().unwrap()));

@@ -277,7 +277,8 @@ fn every_value_is_in_its_column_or_somebody_is_told() {
 }
 
 #[test]
-#[ignore = "more seeds: tests/long drift"]
+#[ignore = "Fields appear, move and change their types in three formats, and the dataset is then reshaped. \
+            Run: tests/long drift"]
 fn long_drift() {
     follow_drift(2..200);
 }

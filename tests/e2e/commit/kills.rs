@@ -233,7 +233,7 @@ fn killed_at_four_random_times() {
 }
 
 #[test]
-#[ignore = "a campaign; run: tests/long kills [--seeds A..B]"]
+#[ignore = "Loads are killed at random times. Run: tests/long kills [--seeds A..B]"]
 fn long_kills() {
     killed_at_random_times(crate::harness::seeds(0..300));
 }

@@ -9,7 +9,7 @@ use crate::harness::pause;
 use crate::mirror::end_of;
 
 #[test]
-#[ignore = "fetches four releases: tests/long old_sources"]
+#[ignore = "Mirrors from Kafka 2.0, 2.5, 2.8 and 3.0 notice a recreated topic. Run: tests/long old_sources"]
 fn long_old_sources() {
     for version in ["2.0.1", "2.5.1"] {
         copy_and_recreate(version, "has another record than the copy at offset 19");

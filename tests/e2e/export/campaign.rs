@@ -144,7 +144,7 @@ impl Campaign {
 }
 
 #[test]
-#[ignore = "takes minutes: tests/long export_kills"]
+#[ignore = "An export is killed or paused 100 times. Run: tests/long export_kills"]
 fn long_export_kills_and_pauses_change_no_row() {
     for seed in seeds(1..2) {
         let mut campaign = Campaign {

@@ -129,7 +129,8 @@ fn flights() -> (BTreeMap<i64, Vec<String>>, Vec<String>) {
 }
 
 #[test]
-#[ignore = "fetches Hive 3 and Spark 3, up to 60 minutes: tests/long export_flights"]
+#[ignore = "Hive 3, Spark 3 and DuckDB read an export of a year of flights. It may take up to 60 minutes. \
+            Run: tests/long export_flights"]
 fn long_export_flights_are_found_once_and_in_their_hours() {
     let Some(cluster) = Cluster::start("long_export_flights_are_found_once_and_in_their_hours")
     else {
@@ -210,7 +211,7 @@ for first in range(0, int(sys.argv[2]), 10):
     pq.write_table(pa.table(rows), f'{directory}/clicks+0+{ids[0]:010}+{ids[-1]:010}.parquet')";
 
 #[test]
-#[ignore = "fetches Hive 3 and Spark 3: tests/long export_takeover"]
+#[ignore = "An export continues a Hive table that Kafka Connect has filled. Run: tests/long export_takeover"]
 fn long_export_takeover_of_the_table_of_kafka_connect_has_no_gap_and_no_repeat() {
     let Some(cluster) = Cluster::start(
         "long_export_takeover_of_the_table_of_kafka_connect_has_no_gap_and_no_repeat",

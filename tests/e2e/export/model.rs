@@ -454,7 +454,8 @@ fn explore(flaw: Option<Flaw>) -> Result<usize, &'static str> {
 }
 
 #[test]
-#[ignore = "takes ten seconds: tests/long export_model"]
+#[ignore = "The model of the export protocol is explored in every state within its bounds. \
+            Run: tests/long export_model"]
 fn long_export_model_holds_and_needs_each_safeguard() {
     eprintln!("{} states", explore(None).unwrap());
     for flaw in [

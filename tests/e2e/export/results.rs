@@ -292,7 +292,7 @@ print(json.dumps([[[group.num_rows, group.column(0).has_column_index] for group 
 }
 
 #[test]
-#[ignore = "writes 2 GB: tests/long export_size"]
+#[ignore = "An export writes files of 256 MiB. Run: tests/long export_size"]
 fn long_export_size_of_a_file_is_256_mib_after_60_loads() {
     let mut site = Site::new("");
     let mut rng = Rng(1);
@@ -372,7 +372,7 @@ fn a_step_costs_no_more_as_the_export_grows() {
 }
 
 #[test]
-#[ignore = "takes minutes: tests/long export_year"]
+#[ignore = "The calls of one step of an export are counted after a year of loads. Run: tests/long export_year"]
 fn long_export_year_of_hourly_loads_makes_no_step_dearer() {
     a_step_costs_the_same_after(365, 1);
 }

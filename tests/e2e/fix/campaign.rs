@@ -84,7 +84,7 @@ fn campaign(kind: &str, seed: u64) {
 }
 
 #[test]
-#[ignore = "takes minutes: tests/long fix_kills"]
+#[ignore = "A rewrite is killed 50 times beside loads and erasures. Run: tests/long fix_kills"]
 fn long_fix_kills_lose_double_and_revive_no_row() {
     for seed in seeds(1..2) {
         for kind in [PLAIN, TABLE] {

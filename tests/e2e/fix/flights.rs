@@ -98,7 +98,7 @@ fn assert_same_rows(engine: &str, command: impl Fn(usize, &str) -> Command) {
 }
 
 #[test]
-#[ignore = "fetches Hive, 250 MB: tests/long fix_flights"]
+#[ignore = "Hive, Spark and DuckDB read flights that `fix` has rewritten. Run: tests/long fix_flights"]
 fn long_fix_flights_on_hdfs_in_hive_and_duckdb() {
     let metastore = Metastore::start(&MetastoreOptions::default()).unwrap();
     let jobs = repaired_and_fresh(Job::on_hdfs, |name| hive(&metastore.uri(), name));

@@ -556,7 +556,8 @@ fn explore(kind: Kind, flaw: Option<Flaw>) -> Result<usize, &'static str> {
 }
 
 #[test]
-#[ignore = "takes half a minute: tests/long fix_model"]
+#[ignore = "The model of the rewrite protocol is explored in every state within its bounds. \
+            Run: tests/long fix_model"]
 fn long_fix_model_holds_and_needs_each_safeguard() {
     for kind in [Kind::Plain, Kind::Table] {
         assert!(explore(kind, None).unwrap() > 0, "{kind:?} never ends");

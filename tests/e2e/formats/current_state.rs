@@ -86,7 +86,8 @@ fn wait_until_equal(capture: &Capture, jobs: &[Job]) -> Value {
 }
 
 #[test]
-#[ignore = "fetches Spark, 450 MB: tests/long current_state"]
+#[ignore = "Debezium's events in three encodings are loaded through 50 kills. Spark, pyiceberg and our SQL must then \
+            see PostgreSQL's rows. Run: tests/long current_state"]
 fn long_current_state_equals_postgresql_through_50_kills() {
     let (capture, mut random) = (
         Capture::with_partitions(&format!("{TABLE}; {INSERT}"), 3),

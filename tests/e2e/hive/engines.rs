@@ -160,7 +160,7 @@ pub(crate) fn spark_sql(python: &Python, metastore: &Metastore) -> Command {
 }
 
 #[test]
-#[ignore = "fetches Spark, 450 MB: tests/long hive"]
+#[ignore = "Spark and Hive read a table in Metastore 3, and in a Metastore with SASL. Run: tests/long hive"]
 fn long_hive_3_and_spark() {
     let python = Python::with_packages("python-spark", &["pyspark==4.2.0"]).unwrap();
     let Some(metastore) = isolated_metastore_3("long_hive_3_and_spark") else {
@@ -183,7 +183,7 @@ fn long_hive_itself() {
 }
 
 #[test]
-#[ignore = "fetches Hive, 250 MB: tests/long hive_types"]
+#[ignore = "Hive 3 and Hive 4 read every type of column. Run: tests/long hive_types"]
 fn long_hive_types_4() {
     let metastore = Metastore::start(&MetastoreOptions::default()).unwrap();
     for output in ["", AVRO] {

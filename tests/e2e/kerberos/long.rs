@@ -10,7 +10,7 @@ use crate::harness::{Loaded, asleep_at, assert_has, events, pause, produce, spaw
 const MINUTE: Duration = Duration::from_secs(60);
 
 #[test]
-#[ignore = "takes seven minutes: tests/long kerberos_renewal"]
+#[ignore = "A load runs for six minutes on tickets that last two. Run: tests/long kerberos_renewal"]
 fn long_kerberos_renewal() {
     const TASKS: u64 = 36;
     let mut secure = Secure::start(Kdc::start_with_lifetime(2 * MINUTE).unwrap(), true, &[]);
@@ -54,7 +54,7 @@ fn long_kerberos_renewal() {
 }
 
 #[test]
-#[ignore = "needs a cluster of its own: tests/long kerberos_name_service"]
+#[ignore = "A load writes to a secure name service with two NameNodes. Run: tests/long kerberos_name_service"]
 fn long_kerberos_name_service() {
     let mut secure = Secure::start(Kdc::start().unwrap(), true, &[]);
     secure.load_by_token("java");
@@ -86,7 +86,7 @@ fn long_kerberos_name_service() {
 }
 
 #[test]
-#[ignore = "needs four clusters: tests/long kerberos_protection"]
+#[ignore = "A load writes to HDFS at each level of protection. Run: tests/long kerberos_protection"]
 fn long_kerberos_protection() {
     let both = |level| {
         [
@@ -118,7 +118,7 @@ fn long_kerberos_protection() {
 }
 
 #[test]
-#[ignore = "needs Hadoop's KMS: tests/long kerberos_encryption_zone"]
+#[ignore = "A load writes into an encryption zone of HDFS. Run: tests/long kerberos_encryption_zone"]
 fn long_kerberos_encryption_zone() {
     const PROVIDER: &str = "hadoop.security.key.provider.path";
     let kdc = Kdc::start().unwrap();

@@ -269,7 +269,8 @@ fn broken_topics_hold_up_no_other() {
 }
 
 #[test]
-#[ignore = "1,200 topics: tests/long topics"]
+#[ignore = "One pattern loads 200 and 1,000 topics, of which five are broken, timed beside single loads. \
+            Run: tests/long topics"]
 fn long_topics() {
     let (broker, topics) = five_broken_among(200, 1_000);
     let started = Instant::now();

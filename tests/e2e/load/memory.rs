@@ -197,7 +197,7 @@ fn a_full_spill_disk_is_named_and_the_next_run_continues() {
 
 /// `tests/long memory_five`: five gigabytes through 256 MiB, in one hour and scattered over many.
 #[test]
-#[ignore = "campaign: tests/long memory_five"]
+#[ignore = "Five gigabytes are loaded in 256 MiB of memory. Run: tests/long memory_five"]
 fn long_memory_five_gigabytes() {
     for seed in seeds(0..2) {
         let hours = [1, 300][usize::try_from(seed % 2).unwrap()];

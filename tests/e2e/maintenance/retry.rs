@@ -524,7 +524,8 @@ fn loads_retries_kills_and_rewinds_agree_with_a_model() {
 }
 
 #[test]
-#[ignore = "a campaign; run: tests/long retries [--seeds A..B]"]
+#[ignore = "Loads, retries, kills, merges and rewinds are compared with a model, for ten seeds. \
+            Run: tests/long retries [--seeds A..B]"]
 fn long_retries() {
     seeds(0..10).for_each(|seed| follow_the_model(seed, 20));
 }

@@ -33,7 +33,8 @@ fn ten_troubles_of_a_mirror_lose_double_and_disorder_nothing() {
 }
 
 #[test]
-#[ignore = "100 kills, stops and cuts; run: tests/long mirror_kills [--seeds A..B]"]
+#[ignore = "A mirror and its source are killed, paused or cut off 100 times under load. \
+            Run: tests/long mirror_kills [--seeds A..B]"]
 fn long_mirror_kills() {
     campaign(seeds(0..10));
 }

@@ -33,7 +33,8 @@ fn three_datacentres_reach_hdfs_by_way_of_an_offline_cluster() {
 }
 
 #[test]
-#[ignore = "ten minutes; run: tests/long offline_cluster"]
+#[ignore = "Three datacentres are mirrored into one cluster and loaded into HDFS for ten minutes. \
+            Run: tests/long offline_cluster"]
 fn long_offline_cluster() {
     run(Duration::from_secs(600), Duration::from_secs(60));
 }

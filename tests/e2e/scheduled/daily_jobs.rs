@@ -138,7 +138,7 @@ fn files_that_mix_days_are_not_listed_as_one_day() {
 }
 
 #[test]
-#[ignore = "installs Airflow: tests/long airflow"]
+#[ignore = "Airflow, which the test installs, runs the guide's daily job. Run: tests/long airflow"]
 fn long_airflow() {
     let (broker, job) = job_in_berlin("");
     let (home, day) = (job.dir.path(), "2025-10-26");

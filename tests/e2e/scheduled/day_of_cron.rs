@@ -116,7 +116,8 @@ impl Services {
 }
 
 #[test]
-#[ignore = "a secure cluster with outages: tests/long day_of_cron"]
+#[ignore = "24 loads run on a secure cluster, with outages of the source, the KDC, HDFS and the Metastore. \
+            Run: tests/long day_of_cron"]
 fn long_day_of_cron() {
     let mut services = Services::start();
     let job = services.job();

@@ -22,7 +22,7 @@ fn long_further_every_command_works_with_kafka_2_0() {
 }
 
 #[test]
-#[ignore = "starts seven old brokers; run: tests/long old_kafka"]
+#[ignore = "Our commands work with Kafka 2.0 to 2.5, and refuse Kafka 1.1. Run: tests/long old_kafka"]
 fn long_old_kafka() {
     for version in ["2.1.1", "2.2.2", "2.5.1"] {
         every_command_works(version);

@@ -24,7 +24,8 @@ fn long_further_sample_of_the_flights_gives_the_results_of_duckdb() {
 }
 
 #[test]
-#[ignore = "minutes: tests/long sql_flights"]
+#[ignore = "50 statements over all flights, which are split between dataset and topic at random places, give \
+            DuckDB's results. Run: tests/long sql_flights"]
 fn long_sql_flights() {
     let ours = OurBroker::start();
     for seed in seeds(0..3) {

@@ -27,7 +27,8 @@ fn every_answer_is_that_of_duckdb_or_is_flagged() {
 }
 
 #[test]
-#[ignore = "minutes: tests/long sql_generated"]
+#[ignore = "18 statements over generated JSON with rare and changing fields give DuckDB's results, or fail under \
+            `--strict`. Run: tests/long sql_generated"]
 fn long_sql_generated() {
     for seed in seeds(1..9) {
         compare(seed, 1);

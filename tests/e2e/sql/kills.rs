@@ -52,7 +52,8 @@ fn windows_and_joins_equal_the_batch_query_after_kills() {
 }
 
 #[test]
-#[ignore = "minutes: tests/long sql_kills"]
+#[ignore = "Hopping windows and both kinds of join give the results of a batch query, through 100 kills and second \
+            instances. Run: tests/long sql_kills"]
 fn long_sql_kills_on_our_broker() {
     seeds(0..1).for_each(|seed| check_kills(&OurBroker::start().address, seed, 100));
 }
@@ -69,7 +70,7 @@ fn a_mirror_that_is_down_makes_no_row_late() {
 }
 
 #[test]
-#[ignore = "ten minutes: tests/long sql_outage"]
+#[ignore = "A mirror that is down for ten minutes makes no row late. Run: tests/long sql_outage"]
 fn long_sql_outage_on_our_broker() {
     check_outage(&OurBroker::start().address, Duration::from_secs(600));
 }

@@ -16,7 +16,8 @@ fn counts_are_exact_beside_loads_kills_and_rewinds() {
 }
 
 #[test]
-#[ignore = "minutes: tests/long sql_live"]
+#[ignore = "Counts over a job stay exact beside producers and 200 loads, kills and rewinds per seed. \
+            Run: tests/long sql_live"]
 fn long_sql_live() {
     for seed in seeds(0..2) {
         check(seed, 200);

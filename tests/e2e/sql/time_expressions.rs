@@ -85,7 +85,8 @@ fn expressions_on_times_have_the_values_of_postgres() {
 }
 
 #[test]
-#[ignore = "minutes: tests/long sql_times"]
+#[ignore = "Thousands of generated expressions on times give PostgreSQL's results or are refused. \
+            Run: tests/long sql_times"]
 fn long_sql_times() {
     for seed in seeds(1..4) {
         compare(seed, 2_000);

@@ -90,7 +90,8 @@ fn expressions_on_values_have_the_results_of_postgres() {
 }
 
 #[test]
-#[ignore = "minutes: tests/long sql_values"]
+#[ignore = "Thousands of generated expressions on numbers and text give PostgreSQL's results or are refused. \
+            Run: tests/long sql_values"]
 fn long_sql_values() {
     for seed in seeds(701..706) {
         compare(seed, 1_000);

@@ -214,7 +214,8 @@ fn print_times(cluster: &Cluster, case: &str, conf_dir: &Path) {
 }
 
 #[test]
-#[ignore = "a measurement on three clusters: tests/long failover"]
+#[ignore = "The times of `load`, `status` and `verify` are measured around each kind of NameNode failover, beside \
+            Java's client. Run: tests/long failover"]
 fn long_failover() {
     type Fault = fn(&mut Cluster);
     let faults: [(&str, Fault); 3] = [

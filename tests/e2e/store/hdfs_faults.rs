@@ -547,7 +547,8 @@ fn long_further_faults_of_hdfs_while_writing_and_publishing() {
 }
 
 #[test]
-#[ignore = "a campaign; run: tests/long hdfs_faults [--seeds A..B], a seed is a step"]
+#[ignore = "Each fault of HDFS is injected at each step of the commit protocol. A seed is a step. \
+            Run: tests/long hdfs_faults [--seeds A..B]"]
 fn long_hdfs_faults() {
     let all: Vec<&'static str> = STEPS.iter().chain(TAKING_OVER).copied().collect();
     let seeds = crate::harness::seeds(0..all.len() as u64);

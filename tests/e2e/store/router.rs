@@ -6,7 +6,7 @@ use test_support::{Hdfs, HdfsOptions, Router};
 use crate::harness::{Job, OurBroker, assert_has, events};
 
 #[test]
-#[ignore = "tests/long router"]
+#[ignore = "Loads go through the router of two HDFS clusters, with each order of a mount. Run: tests/long router"]
 fn long_router_mounts_need_a_single_destination() {
     let options = HdfsOptions {
         datanodes: 1,

@@ -437,7 +437,7 @@ fn requests_do_not_grow_beyond_one_page_of_runs() {
 }
 
 #[test]
-#[ignore = "tests/long bucket_requests"]
+#[ignore = "The requests of the 8,760th load into a bucket are counted. Run: tests/long bucket_requests"]
 fn long_bucket_requests() {
     a_small_load_makes_at_most_100_requests(8_759);
 }

@@ -344,7 +344,8 @@ fn run_in_bucket(kind: S3Kind, has_catalog: bool) {
 }
 
 #[test]
-#[ignore = "tests/long bucket_campaign"]
+#[ignore = "The table campaign runs on MinIO and SeaweedFS, with lost and late responses. \
+            Run: tests/long bucket_campaign"]
 fn long_bucket_campaign_by_path_on_minio() {
     run_in_bucket(S3Kind::Minio, false);
 }
@@ -375,7 +376,8 @@ fn in_catalog<'a>(address: &'a str, namespace: &'a str) -> impl Fn(&str) -> (Fix
 }
 
 #[test]
-#[ignore = "fetches Spark, 450 MB: tests/long table_campaign"]
+#[ignore = "Loads, rewinds, maintenance and erasures of a table are killed and paused at every step, beside Spark's \
+            compaction and expiry, by path and in each catalog. Run: tests/long table_campaign"]
 fn long_table_campaign_by_path() {
     let hdfs = test_support::hdfs();
     run(

@@ -345,7 +345,8 @@ fn an_existing_table_is_adopted_if_its_columns_fit() {
 }
 
 #[test]
-#[ignore = "fetches Spark, 450 MB: tests/long table_spark"]
+#[ignore = "Spark reads every type of a table under filters, imports files and deletes rows. Spark, ClickHouse and \
+            polars read merged files. Run: tests/long table_spark"]
 fn long_table_spark_deletes_rows_by_position() {
     let catalog = RestCatalog::start().unwrap();
     let mut table = Fixture::in_catalog(
@@ -389,7 +390,7 @@ fn long_table_spark_deletes_rows_by_position() {
 }
 
 #[test]
-#[ignore = "starts a KDC and a Metastore: tests/long table_kerberos"]
+#[ignore = "A table is kept in a Metastore with SASL. Run: tests/long table_kerberos"]
 fn long_table_kerberos() {
     let kdc = Kdc::start().unwrap();
     let metastore = Metastore::start(&MetastoreOptions {

@@ -313,7 +313,7 @@ mod buckets {
     }
 
     #[test]
-    #[ignore = "waits for two minutes: tests/long idle_loop"]
+    #[ignore = "The requests of a continuous load without new records are counted. Run: tests/long idle_loop"]
     fn long_idle_loop_makes_few_requests() {
         let server = S3Server::start(S3Kind::Minio).unwrap();
         let mut table = Fixture::new("").in_bucket(&server, "idle");

@@ -137,7 +137,8 @@ fn users_are_erased_from_a_table_despite_kills() {
 }
 
 #[test]
-#[ignore = "10,000 users: tests/long table_erasure"]
+#[ignore = "100 of 10,000 users are erased from each kind of dataset, with a kill at each step. \
+            Run: tests/long table_erasure"]
 fn long_table_erasure() {
     for kind in ["", AVRO, TABLE] {
         erase_with_kills(kind, 10_000, 100);

@@ -72,7 +72,7 @@ fn a_query_and_a_maintenance_open_only_the_new_runs() {
 }
 
 #[test]
-#[ignore = "10,000 loads: tests/long table_history"]
+#[ignore = "A query and a maintenance open as few of 10,000 runs as of 100. Run: tests/long table_history"]
 fn long_table_history() {
     compare_costs(100, 10_000);
 }

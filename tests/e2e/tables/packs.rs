@@ -233,7 +233,7 @@ fn a_current_table_merges_its_small_files_and_is_rebuilt_from_packs() {
 }
 
 #[test]
-#[ignore = "builds release 0.9.0: tests/long packs"]
+#[ignore = "Release 0.9.0, which the test builds, refuses a table with packs. Run: tests/long packs"]
 fn long_packs_are_refused_by_release_0_9() {
     let earlier = releases::binary(releases::V0_9).unwrap();
     let mut table = packed("");

@@ -122,13 +122,14 @@ fn each_part_is_killed(hdfs: &Hdfs, kdc: Option<&Kdc>) {
 }
 
 #[test]
-#[ignore = "five applications of 18 tasks: tests/long yarn_plain"]
+#[ignore = "18 tasks run on two NodeManagers, while a task, a container, the application and a node are killed in \
+            turn. Run: tests/long yarn_plain"]
 fn long_yarn_plain() {
     each_part_is_killed(test_support::hdfs(), None);
 }
 
 #[test]
-#[ignore = "five applications of 18 tasks: tests/long yarn_secure"]
+#[ignore = "The same kills as in `yarn_plain` hit a cluster with Kerberos. Run: tests/long yarn_secure"]
 fn long_yarn_secure() {
     let kdc = Kdc::start().unwrap();
     let hdfs = Hdfs::start_secure(
@@ -143,7 +144,8 @@ fn long_yarn_secure() {
 }
 
 #[test]
-#[ignore = "ten applications: tests/long yarn_mistakes"]
+#[ignore = "Loads on YARN meet a wrong queue, too little memory, signals, a restart of the ResourceManager and bad \
+            data. Run: tests/long yarn_mistakes"]
 fn long_yarn_mistakes() {
     let mut site = Site::start(test_support::hdfs(), None, 2, RECORDS);
     another_job_reads_splits(&site, RECORDS);

@@ -298,7 +298,7 @@ fn another_job_reads_splits(site: &Site<'_>, records: u64) {
 }
 
 #[test]
-#[ignore = "starts YARN: tests/long table_yarn"]
+#[ignore = "The tasks of a load into a table run on YARN. Run: tests/long table_yarn"]
 fn long_table_yarn() {
     let site = Site::start(test_support::hdfs(), None, 2, 300);
     let job = site.job("[iceberg]");

@@ -68,7 +68,7 @@ mod fixtures {
     }
 
     #[test]
-    #[ignore = "tests/long steps"]
+    #[ignore = "Two steps take notes. Run: tests/long steps"]
     fn long_steps_1() {
         note("steps", "1");
     }
@@ -140,6 +140,14 @@ fn a_test_that_hangs_is_stopped_with_its_services_and_each_other_gets_its_own_re
         "{text}"
     );
     assert_eq!(running(folder.path()), 0);
+}
+
+#[test]
+fn the_list_of_groups_has_their_descriptions() {
+    let mut runner = script("long");
+    runner.arg("--binary").arg(std::env::current_exe().unwrap());
+    let text = printed(runner.output().unwrap(), 0);
+    assert!(text.ends_with("mixed (4 tests)\n    It has no description.\nsteps (2 tests)\n    Two steps take notes.\n"), "{text}");
 }
 
 #[test]

@@ -13,7 +13,8 @@ use test_support::{
 };
 
 #[test]
-#[ignore = "a minute: tests/long services"]
+#[ignore = "The test support starts, restarts and cleans up Kafka, three brokers behind proxies, and HDFS. \
+            Run: tests/long services"]
 fn long_services_kafka_starts_serves_its_tools_restarts_and_leaves_nothing() {
     let begin = Instant::now();
     let mut kafka = Kafka::start(&KafkaOptions::default()).unwrap();

@@ -182,7 +182,7 @@ fn after_power_cuts_at_all_members_a_later_epoch_does_not_outrank_a_committed_re
 }
 
 #[test]
-#[ignore = "takes minutes: tests/long model"]
+#[ignore = "The rules of replication are checked in every state within the model's bounds. Run: tests/long model"]
 fn long_model() {
     assert_caught(DEEP_FAULTS);
     assert_safe(FORKED);

@@ -121,7 +121,7 @@ fn broken_rules_are_caught() {
 }
 
 #[test]
-#[ignore = "takes minutes: tests/long simulator"]
+#[ignore = "The rules of replication are simulated under 10,000 seeds. Run: tests/long simulator"]
 fn long_simulator() {
     let seeds = std::env::var("LOGFERRY_TEST_SEEDS").map_or(0..10_000, |named| {
         let (from, to) = named.split_once("..").expect("seeds are A..B");

@@ -66,7 +66,8 @@ fn topic_bytes(directory: &Path) -> u64 {
 }
 
 #[test]
-#[ignore = "takes minutes: tests/long backup_drill"]
+#[ignore = "50 topics and three groups are restored into our broker and into Apache Kafka, through kills. An offline \
+            cluster returns with its mirrors and with Kafka Streams. Run: tests/long backup_drill"]
 fn long_backup_drill_brings_fifty_topics_and_three_groups_back() {
     let (old, broker, registry) = Site::with_registry();
     drill("fill", &old, &registry);

@@ -126,7 +126,7 @@ fn inherited_settings_survive_a_promotion_and_a_restore() {
 }
 
 #[test]
-#[ignore = "starts Apache Kafka twice: tests/long backup_settings"]
+#[ignore = "Generated topic settings stay in effect after a restore. Run: tests/long backup_settings"]
 fn long_backup_settings_are_in_effect_after_a_restore_and_after_a_promotion() {
     let mut rng = Rng(93);
     let mut pick = move |values: [&'static str; 2]| rng.pick(&values);

@@ -43,7 +43,8 @@ fn ten_kills_of_a_loaded_broker_lose_double_and_disorder_nothing() {
 }
 
 #[test]
-#[ignore = "100 kills; run: tests/long broker_kills [--seeds A..B]"]
+#[ignore = "A broker is killed ten times per seed under idempotent producers and a consumer group. No acknowledged \
+            record may be lost, doubled, moved or reordered. Run: tests/long broker_kills [--seeds A..B]"]
 fn long_broker_kills() {
     campaign(seeds(0..10));
 }

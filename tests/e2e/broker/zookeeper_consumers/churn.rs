@@ -213,7 +213,8 @@ async fn churn(group: &mut Group, rng: &mut Rng) -> Vec<Duration> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "takes over a minute: tests/long zookeeper_consumers"]
+#[ignore = "Consumers come and go 200 times over 64 partitions. Each record has one owner at a time, and arrives at \
+            least once. Run: tests/long zookeeper_consumers"]
 
 async fn long_zookeeper_consumers() {
     for seed in seeds(0..1) {

@@ -49,7 +49,7 @@ fn collections() -> Vec<(String, Value, Value)> {
 }
 
 #[test]
-#[ignore = "fetches MongoDB with micromamba: tests/long database_mongodb"]
+#[ignore = "One job loads a whole MongoDB database. It needs micromamba. Run: tests/long database_mongodb"]
 fn long_database_mongodb() {
     let server = DatabaseServer::mongodb().unwrap();
     let mut database = Database {

@@ -95,7 +95,8 @@ fn connector_warnings(job: &Job) -> BTreeMap<String, String> {
 }
 
 #[test]
-#[ignore = "takes minutes: tests/long database_postgresql"]
+#[ignore = "One job loads a whole PostgreSQL database. Each table with a special feature equals its source or is \
+            reported. Run: tests/long database_postgresql"]
 fn long_database_postgresql_features_are_copied_or_reported() {
     let (server, tables) = (Postgres::start().unwrap(), Table::all());
     let mut database = Database {

@@ -130,7 +130,8 @@ fn long_database_postgresql() {
 }
 
 #[test]
-#[ignore = "needs tests/packages --long: tests/long database_mariadb"]
+#[ignore = "One job loads a whole MariaDB database whose tables are altered. It needs `tests/packages --long`. \
+            Run: tests/long database_mariadb"]
 fn long_database_mariadb() {
     let server = DatabaseServer::mariadb().unwrap();
     let database = Database {

@@ -362,7 +362,7 @@ fn a_disk_too_full_for_encoded_bytes_is_named() {
 }
 
 #[test]
-#[ignore = "campaign: tests/long memory_kinds"]
+#[ignore = "The peak memory of a load is measured for fourteen kinds of rows. Run: tests/long memory_kinds"]
 fn long_memory_kinds() {
     println!("\nPeak resident memory in MiB, by engine.memory:");
     println!("| seed | rows | input, MiB | threads | 64 MiB | 256 MiB | 1 GiB | seconds |");

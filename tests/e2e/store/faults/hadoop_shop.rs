@@ -255,7 +255,7 @@ print(*sorted({e for c in range(group.num_columns) for e in group.column(c).enco
 }
 
 #[test]
-#[ignore = "installs pandas: tests/long fastparquet"]
+#[ignore = "fastparquet reads every value of a file with the default settings. Run: tests/long fastparquet"]
 fn long_fastparquet_reads_every_value_of_a_default_file() {
     const PRINT: &str = "
 import sys, glob, json, fastparquet

@@ -51,7 +51,7 @@ fn long_further_loads_and_expiry_work_in_the_catalog_of_seaweedfs() {
 }
 
 #[test]
-#[ignore = "tests/long old_catalog"]
+#[ignore = "Loads and expiry go through the REST catalog of Iceberg 1.8. Run: tests/long old_catalog"]
 fn long_old_catalog_expires_several_snapshots_at_once() {
     let server = minio();
     let catalog = RestCatalog::old_in_bucket(&server).unwrap();

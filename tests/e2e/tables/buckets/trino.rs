@@ -9,7 +9,8 @@ use crate::tables::current::{CURRENT, row};
 use crate::tables::{Fixture, KEEP_ONE_SNAPSHOT};
 
 #[test]
-#[ignore = "installs Trino, 750 MB: tests/long trino"]
+#[ignore = "Trino reads Hive tables and Iceberg tables, and loads go on after its maintenance. It needs micromamba. \
+            Run: tests/long trino"]
 fn long_trino_reads_and_maintains_tables() {
     Trino::install().unwrap();
     let server = minio();

@@ -28,7 +28,8 @@ struct Sample {
 }
 
 #[test]
-#[ignore = "20,000 loads, up to 60 minutes: tests/long continuous_cost"]
+#[ignore = "The cost of a continuous load's turn is measured over 20,000 turns. It may take up to 60 minutes. \
+            Run: tests/long continuous_cost"]
 fn long_continuous_cost_stays_flat() {
     let table = Fixture::new("[iceberg]\n[limits]\nmax_offsets_per_partition = 10\n");
     let start_ms = now_ms();
@@ -144,7 +145,8 @@ fn produce_for(broker: &OurBroker, seconds: u32) {
 }
 
 #[test]
-#[ignore = "runs for 20 minutes, up to 40 minutes in all: tests/long continuous_delay"]
+#[ignore = "The delay from a producer to a reader of the table is measured for 20 minutes. It may take up to 40 \
+            minutes. Run: tests/long continuous_delay"]
 fn long_continuous_delay_from_the_producer_to_a_reader() {
     const SECONDS: u32 = 1_200;
     let [live, offline] = [(); 2].map(|()| OurBroker::start());
