@@ -271,7 +271,8 @@ async fn timeouts_and_ids_beyond_the_limits_are_refused() {
 }
 
 #[tokio::test]
-#[ignore = "further cases: tests/long further"]
+#[ignore = "Ordinary tests run with larger inputs, more codecs and other servers. Run this group before a release. \
+            Run: tests/long further"]
 async fn long_further_a_hundred_thousand_ids_are_loaded_again() {
     const IDS: usize = 100_000;
     let (broker, mut wire) = with_orders().await;
