@@ -7,6 +7,7 @@ mod files;
 mod input;
 mod lines;
 mod once;
+mod origins;
 mod record;
 mod replay;
 mod rules;
@@ -246,7 +247,7 @@ impl Produce {
         let produced = match &transaction {
             Some(transaction) => deliveries.finish_in(transaction, &stop, failed_line).await,
             None => deliveries
-                .finish(failed_line)
+                .finish(failed_line, sender.origins.take())
                 .await
                 .map(|count| (count, stop.is_cancelled())),
         };

@@ -7,6 +7,8 @@
 pub(super) const VALUE_SPACED: &str = "value_spaced";
 /// The field with the value's exact text, for any other layout and for JSON that reads like text, bytes or a tombstone.
 pub(super) const RAW_VALUE: &str = "raw_value";
+/// The field with the exact bytes of a key that is shown as one of Java's types.
+pub(super) const RAW_KEY: &str = "raw_key";
 
 /// Iterates over the bytes of valid JSON, each with true if it lies outside the strings.
 fn bytes_with_place(json: &[u8]) -> impl Iterator<Item = (u8, bool)> {

@@ -10,6 +10,7 @@
 )]
 
 mod completion;
+mod failures;
 mod output;
 mod progress;
 mod prompt;

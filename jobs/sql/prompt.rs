@@ -1,7 +1,7 @@
 //! Reads statements from a terminal, with history, or from a pipe.
 
 use std::io::{self, IsTerminal as _, Write as _};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use loader_job::failure::{Failure, Outcome};
@@ -95,7 +95,11 @@ impl<'a> Command<'a> {
     /// `text` has the earlier lines of the statement.
     fn of(text: &str, line: &'a str) -> Option<Self> {
         // Within quotes or a comment, these characters are only text.
-        let is_outside = |start: &str| statement_end(&format!("{text}{start};")).is_some();
+        let is_outside = |start: &str| {
+            let mut rest = format!("{text}{start};");
+            while take_statement(&mut rest).is_some() {}
+            rest.is_empty()
+        };
         if let Some((start, file)) = line
             .rsplit_once("\\g ")
             .filter(|(start, _)| is_outside(start))
@@ -170,6 +174,12 @@ impl Terminal {
     }
 }
 
+/// Replaces a leading `~/` as a shell does.
+fn below_home(file: &str) -> PathBuf {
+    let in_home = file.strip_prefix("~/").zip(std::env::home_dir());
+    in_home.map_or_else(|| file.into(), |(file, home)| home.join(file))
+}
+
 fn report(outcome: Outcome) {
     if let Err(failure) = outcome {
         failure.print();
@@ -205,7 +215,7 @@ async fn interact(session: &Arc<Session>) -> Outcome {
                 if !is_blank(&statement) {
                     last_query = statement;
                 }
-                report(session.save(&last_query, Path::new(file)).await);
+                report(session.save(&last_query, &below_home(file)).await);
             }
             None => text.extend([&line, "\n"]),
         }

@@ -10,8 +10,8 @@ use loader_job::failure::Failure;
 use loader_sql::{Engine, Settings};
 use logferry_common::sql::OutputFormat;
 
+use crate::failures::{failure, incomplete, unwritable};
 use crate::output::Encoder;
-use crate::session::{failure, unwritable};
 
 fn format_of(file: &Path) -> Result<OutputFormat, Failure> {
     let extension = file
@@ -33,12 +33,14 @@ fn format_of(file: &Path) -> Result<OutputFormat, Failure> {
     }
 }
 
-/// Writes all rows, and returns their number. An earlier file of that name is replaced only by a whole result.
+/// Writes all rows, and returns their number. An earlier file of that name is replaced only by a whole result, and
+/// only if `is_refused` does not object to the warnings that it has caused.
 pub(crate) async fn save(
     mut settings: Settings,
     statement: &str,
     file: &Path,
     is_exact: bool,
+    is_refused: impl FnOnce() -> bool,
 ) -> Result<usize, Failure> {
     let format = format_of(file)?;
     let cannot_write =
@@ -69,6 +71,10 @@ pub(crate) async fn save(
         .write_all(&encoder.finish().map_err(unwritable)?)
         .map_err(cannot_write)?;
 
+    drop(answer);
+    if is_refused() {
+        return Err(incomplete().concerning(format!("{} was not saved", file.display())));
+    }
     partial
         .persist(file)
         .map_err(|failed| cannot_write(failed.error))?;

@@ -12,13 +12,13 @@ use loader_job::failure::{Failure, Outcome};
 use loader_job::text::counted;
 use loader_pipeline::error::Exit;
 use loader_sql::arrow::array::AsArray as _;
-use loader_sql::arrow::error::ArrowError;
 use loader_sql::{Engine, FollowSettings, Observer, Settings};
 use logferry_common::sql::{OutputFormat, Sources, Sql};
 use tokio::io::Interest;
 use tokio::net::unix::pipe;
 use tokio::signal::unix::{SignalKind, signal};
 
+use crate::failures::{failure, incomplete, unwritable};
 use crate::output::{Encoder, TruncationGuard};
 use crate::progress::Progress;
 use crate::running::RunningStatement;
@@ -125,13 +125,30 @@ impl Session {
 
     /// Saves all rows of a statement in a file, unless Ctrl-C stops it.
     pub(crate) async fn save(&self, statement: &str, file: &Path) -> Outcome {
+        let target = file.canonicalize().ok();
+        let is_target = |input: &Path| target.is_some() && input.canonicalize().ok() == target;
+        if let Some((name, _)) = self
+            .arguments
+            .table
+            .iter()
+            .find(|(_, input)| is_target(input))
+        {
+            let problem = format!(
+                "{} holds the table {name}, and would be overwritten",
+                file.display()
+            );
+            return Err(Failure::usage(problem).try_this("save the result under another name"));
+        }
+
         let settings = self.settings();
         let statement = statement.to_owned();
         let file = file.to_owned();
+        let (progress, is_strict) = (Arc::clone(&self.progress), self.arguments.strict);
+        let is_refused = move || is_strict && progress.take_incomplete();
         let is_exact = self.arguments.exact;
         let mut interrupt = signal(SignalKind::interrupt())?;
         let mut saving = RunningStatement::start(async move {
-            let count = saving::save(settings, &statement, &file, is_exact).await?;
+            let count = saving::save(settings, &statement, &file, is_exact, is_refused).await?;
             logferry_common::stderr::line(&format!(
                 "{} saved in {}",
                 counted(count, "row"),
@@ -162,11 +179,7 @@ impl Session {
             self.progress.take_incomplete() && self.arguments.strict,
             outcome,
         ) {
-            (true, Ok(None)) => Err(Failure::new(
-                Exit::Partial,
-                io::Error::other("the answer is incomplete"),
-            )
-            .try_this("follow the warnings above, or leave out --strict")),
+            (true, Ok(None)) => Err(incomplete()),
             (_, outcome) => outcome,
         }
     }
@@ -275,25 +288,6 @@ impl Session {
         }
         Ok(())
     }
-}
-
-pub(crate) fn failure(error: loader_sql::Error) -> Failure {
-    let remedy = error.remedy().map(str::to_owned);
-    let failure = Failure::new(error.exit(), error);
-    remedy.into_iter().fold(failure, Failure::try_this)
-}
-
-pub(crate) fn unwritable(error: ArrowError) -> Failure {
-    let (exit, remedy) = match error {
-        ArrowError::CastError(_) => (
-            Exit::Data,
-            "leave such values out with `where`, or cast the column to bigint",
-        ),
-        _ => (Exit::Usage, "cast the column, or choose another --output"),
-    };
-    Failure::new(exit, error)
-        .concerning("cannot express the result in this format")
-        .try_this(remedy)
 }
 
 /// Writes on another thread, so that a stalled reader delays no signal. Returns false if the pipe is closed.

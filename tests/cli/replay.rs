@@ -107,3 +107,39 @@ fn a_line_that_is_no_record_is_named_after_the_earlier_ones_are_sent() {
         &["--format records"],
     );
 }
+
+/// Runs a pipeline in which `logferry` knows the broker.
+fn pipeline(broker: &Broker, script: &str) -> std::process::Output {
+    let script = format!("logferry() {{ \"$0\" \"$@\"; }}; {script}");
+    let mut shell = std::process::Command::new("bash");
+    shell
+        .args(["-c", &script])
+        .arg(crate::logferry().get_program());
+    shell
+        .env("LOGFERRY_BROKERS", &broker.address)
+        .output()
+        .unwrap()
+}
+
+#[test]
+fn a_replay_from_a_pipe_that_has_failed_continues_at_the_offsets_of_its_source() {
+    let broker = Broker::with_topic(&["--partitions", "2"]);
+    broker.ok(&["topics", "create", "copy"]);
+    ends(&broker.produce("1\n2\n", "--partition 0"), 0, &[]);
+    ends(&broker.produce("3\n4\n", "--partition 1"), 0, &[]);
+
+    let replay = "logferry produce copy --format records";
+    let first = "logferry cat t -o json -p 0 -n 1; logferry cat t -o json -p 1 -n 1; echo broken";
+    let said = ends(
+        &pipeline(&broker, &format!("({first}) | {replay}")),
+        65,
+        &["do not use --skip-lines"],
+    );
+    for advised in said
+        .lines()
+        .filter(|line| line.trim().starts_with("logferry cat"))
+    {
+        ends(&pipeline(&broker, &format!("{advised} | {replay}")), 0, &[]);
+    }
+    assert_eq!(broker.ok(&["cat", "copy"]), "1\n3\n2\n4\n");
+}

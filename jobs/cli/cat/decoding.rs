@@ -131,6 +131,13 @@ impl RecordDecoder {
         Ok(())
     }
 
+    pub(super) fn has_java_keys(&self) -> bool {
+        matches!(
+            self.formats.get(&RecordPart::Key),
+            Some(ValueFormat::Scalar(_))
+        )
+    }
+
     /// Warns of the first key that the stated serializer cannot have written.
     pub(super) fn check_key(&mut self, record: &Record<'_>, place: impl FnOnce() -> String) {
         if !self.has_warned_of_key

@@ -6,7 +6,9 @@ use clap::ValueEnum;
 use loader_pipeline::decode::json::is_json;
 use serde_json::value::RawValue;
 
-use crate::cli::record_json::{RAW_VALUE, VALUE_SPACED, is_ambiguous, push_compact, spaced};
+use crate::cli::record_json::{
+    RAW_KEY, RAW_VALUE, VALUE_SPACED, is_ambiguous, push_compact, spaced,
+};
 use crate::text::is_visible;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -39,12 +41,13 @@ pub(super) fn for_terminal(line: &[u8], output: OutputFormat) -> String {
 const USUAL_HEAD_BYTES: usize = 160;
 
 /// Returns a record as one JSON object. A value that is JSON stays JSON, other text is a string, and other bytes are
-/// `{"hex": "…"}`. The last argument has the key and the value as JSON, if they were decoded.
+/// `{"hex": "…"}`. The array has the key and the value as JSON, if they were decoded.
 pub(super) fn json_line(
     topic: &TopicName,
     partition: i32,
     record: &Record<'_>,
     [key, decoded]: [Option<&str>; 2],
+    has_java_key: bool,
 ) -> serde_json::Result<Vec<u8>> {
     let mut line = Vec::with_capacity(USUAL_HEAD_BYTES + record.value.map_or(0, <[u8]>::len));
     // A topic's name needs no escapes.
@@ -63,6 +66,10 @@ pub(super) fn json_line(
     match key {
         Some(key) => push_decoded(key, &mut line)?,
         None => push_text(record.key, &mut line)?,
+    }
+    if has_java_key && key.is_some() {
+        line.extend_from_slice(format!(",\"{RAW_KEY}\":").as_bytes());
+        push_text(record.key, &mut line)?;
     }
     line.extend_from_slice(b",\"headers\":[");
     for (index, (name, value)) in record.headers.iter().enumerate() {

@@ -208,6 +208,9 @@ impl Printer {
                 *partition,
                 record,
                 [key.as_deref(), decoded.as_deref()],
+                self.decoder
+                    .as_ref()
+                    .is_some_and(RecordDecoder::has_java_keys),
             )?
             .into(),
         };

@@ -46,6 +46,10 @@ pub(super) const SYNONYMS: &[(&str, &str)] = &[
     ("benchmark, throughput", "performance"),
     ("console consumer, kafkacat", "cat"),
     ("console producer", "produce"),
+    (
+        "longserializer, integerserializer, uuidserializer, serde",
+        "java serializers",
+    ),
     ("ksql, ksqldb", "sql"),
     ("hms", "metastore"),
     ("crontab", "cron"),

@@ -9,13 +9,11 @@ use futures::FutureExt as _;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
+use super::origins::{MAX_WAITING, Origins};
 use super::transaction::{OpenTransaction, UNCOMMITTED, explained};
 use crate::cli::warn;
 use crate::failure::Failure;
 use crate::text::counted;
-
-/// The maximum number of unconfirmed records.
-const MAX_WAITING: usize = 10_000;
 
 /// The time that a signal gets to arrive before a commit.
 const SIGNAL_DELAY: Duration = Duration::from_millis(100);
@@ -159,7 +157,11 @@ impl Deliveries {
     ///
     /// # Errors
     /// Names the first line that failed, and the way to continue.
-    pub(super) async fn finish(mut self, unsent: Option<(u64, Failure)>) -> Result<u64, Failure> {
+    pub(super) async fn finish(
+        mut self,
+        unsent: Option<(u64, Failure)>,
+        origins: Option<Origins>,
+    ) -> Result<u64, Failure> {
         self.flush().await;
         let closed = self.producer.close().await;
         let failed = self
@@ -181,6 +183,13 @@ impl Deliveries {
                 counted(produced, "record")
             ),
         };
+        if let Some(advice) = origins.and_then(|origins| origins.advice(line)) {
+            let later = match self.doubtful_until {
+                Some(last) => format!("; some of lines {line} to {last} may be in the log"),
+                None => ", none after it".to_owned(),
+            };
+            return Err(failure.concerning(stopped + &later).and_then_try(&advice));
+        }
         Err(match self.doubtful_until {
             None if line == 1 => failure.concerning("stopped at line 1: nothing was produced"),
             None if self.have_several_failed => failure

@@ -32,7 +32,7 @@ impl Produce {
         let bytes = RecordFormat::named(name).and_then(|format| format.scalar()?.encode(&text));
         let misfit = || {
             BadLine::new(
-                format!("has the key \"{text:.40}\", which is no {name}"),
+                format!("has the key \"{text:.40}\", which does not fit Java's type {name}"),
                 "correct the line or --key-format",
             )
         };

@@ -5,19 +5,25 @@ use std::collections::BTreeMap;
 use broker_client::ProducerRecord;
 use broker_client::protocol::ids::TopicName;
 use bytes::Bytes;
+use loader_pipeline::job::RecordFormat;
+use serde::Deserialize;
 use serde_json::Value;
 use serde_json::value::RawValue;
 
 use super::input::{BadLine, json_object};
 use super::time::{Unit, time_ms};
-use crate::cli::record_json::{RAW_VALUE, VALUE_SPACED, from_hex_object, push_compact, spaced};
+use crate::cli::formats::JAVA_TYPES;
+use crate::cli::record_json::{
+    RAW_KEY, RAW_VALUE, VALUE_SPACED, from_hex_object, push_compact, spaced,
+};
 
-const FIELDS: [&str; 9] = [
+const FIELDS: [&str; 10] = [
     "topic",
     "partition",
     "offset",
     "timestamp",
     "key",
+    RAW_KEY,
     "headers",
     "value",
     VALUE_SPACED,
@@ -61,10 +67,7 @@ impl<'a> PrintedRecord<'a> {
 
     pub(super) fn record(&self, topic: &TopicName) -> Result<ProducerRecord, BadLine> {
         let mut record = ProducerRecord::tombstone(topic.clone());
-        record.key = self
-            .field("key")
-            .map(|json| bytes_of("key", json))
-            .transpose()?;
+        record.key = self.key()?;
         record.value = self.value()?;
         record.headers = self.headers()?;
         record.timestamp_ms = self.timestamp_ms()?;
@@ -72,8 +75,39 @@ impl<'a> PrintedRecord<'a> {
     }
 
     pub(super) fn has_key_as_bytes(&self) -> bool {
-        self.field("key")
-            .is_some_and(|json| from_hex_object(&compact(json.as_bytes())).is_some())
+        let is_hex = |json: &str| from_hex_object(&compact(json.as_bytes())).is_some();
+        self.field(RAW_KEY).is_some() || self.field("key").is_some_and(is_hex)
+    }
+
+    fn key(&self) -> Result<Option<Bytes>, BadLine> {
+        let key = self
+            .field("key")
+            .map(|json| bytes_of("key", json))
+            .transpose()?;
+        let Some(raw) = self.field(RAW_KEY) else {
+            return Ok(key);
+        };
+
+        // A script may have edited the key, or rounded it without meaning to.
+        let raw = bytes_of(RAW_KEY, raw)?;
+        let shown: Value = self
+            .field("key")
+            .and_then(|json| json.parse().ok())
+            .unwrap_or_default();
+        let is_shown = |name: &&str| {
+            let decoded =
+                RecordFormat::named(name).and_then(|format| format.scalar()?.decode(&raw));
+            decoded.is_some_and(|decoded| {
+                decoded == shown || (decoded.is_f64() && decoded.as_f64() == shown.as_f64())
+            })
+        };
+        if key.as_ref() == Some(&raw) || JAVA_TYPES.iter().any(is_shown) {
+            return Ok(Some(raw));
+        }
+        Err(BadLine::new(
+            format!("has a `key` that differs from its `{RAW_KEY}`"),
+            "if the key was changed on purpose, delete `raw_key` and pass --key-format; if jq has rounded it, leave --key-format out of `cat`",
+        ))
     }
 
     pub(super) fn partition(&self) -> Result<i32, BadLine> {
@@ -112,14 +146,23 @@ impl<'a> PrintedRecord<'a> {
     }
 
     fn headers(&self) -> Result<Vec<(String, Option<Bytes>)>, BadLine> {
-        let pairs: Vec<(String, Option<&RawValue>)> =
-            serde_json::from_str(self.field("headers").unwrap_or("[]")).map_err(|_| {
+        /// `cat` prints it as a pair, and SQL as an object.
+        #[derive(Deserialize)]
+        #[serde(deny_unknown_fields)]
+        struct Header<'a> {
+            name: String,
+            #[serde(borrow)]
+            value: Option<&'a RawValue>,
+        }
+
+        let pairs: Vec<Header<'_>> = serde_json::from_str(self.field("headers").unwrap_or("[]"))
+            .map_err(|_| {
                 BadLine::new(
                     "has `headers` that are not pairs of a name and a value",
                     r#"write them as [["name", "value"]], with text as each name"#,
                 )
             })?;
-        let header = |(name, value): (String, Option<&RawValue>)| {
+        let header = |Header { name, value }: Header<'_>| {
             Ok((
                 name,
                 value

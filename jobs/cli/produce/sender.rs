@@ -5,10 +5,12 @@ use broker_client::protocol::ids::TopicName;
 use broker_common::saved_text::bytes_without_bom;
 use bytes::BytesMut;
 use loader_pipeline::error::Exit;
+use rustix::fs::FileType;
 
 use super::deliveries::Deliveries;
 use super::lines::Lines;
 use super::once::NamedInput;
+use super::origins::Origins;
 use super::rules::TopicRules;
 use super::{InputFormat, Produce};
 use crate::cli::{out, warn};
@@ -24,15 +26,24 @@ pub(super) struct LineSender<'a> {
     topic: &'a TopicName,
     rules: TopicRules,
     pub(super) warnings: LineWarnings,
+    /// Set for a replay from a pipe.
+    pub(super) origins: Option<Origins>,
 }
 
 impl<'a> LineSender<'a> {
     pub(super) fn new(options: &'a Produce, topic: &'a TopicName, rules: TopicRules) -> Self {
+        let is_pipe = || {
+            rustix::fs::fstat(std::io::stdin())
+                .is_ok_and(|input| FileType::from_raw_mode(input.st_mode).is_fifo())
+        };
+        let is_piped_replay =
+            options.format == InputFormat::Records && options.file.is_none() && is_pipe();
         Self {
             options,
             topic,
             rules,
             warnings: LineWarnings::default(),
+            origins: is_piped_replay.then(Origins::default),
         }
     }
 
@@ -93,6 +104,9 @@ impl<'a> LineSender<'a> {
                 .record(self.topic, block.split().freeze())
                 .map_err(|bad| bad.at(in_file))?;
             self.warn_about(number, &record);
+            if let Some(origins) = &mut self.origins {
+                origins.add(number, line);
+            }
 
             if self.rules.may_refuse(&record) {
                 deliveries.send_alone(number, record).await?;

@@ -413,3 +413,29 @@ impl Test {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+    use crate::decode::json::is_json;
+
+    const MEMBER: &str = r#""(id|ID|i\\u0064|x)" ?: ?(7|77|7\.0|7e0|-7|null|"7"|"7 "|"\\u0037"|"\\"id\\":7"|"id"|\[7\]|\{"id":7\}|07|"7)"#;
+
+    proptest! {
+        /// The decoder refuses a malformed record that has passed.
+        #[test]
+        fn a_record_that_passes_without_parsing_passes_when_it_is_parsed(
+            members in prop::collection::vec(MEMBER, 0..4),
+            test in prop::sample::select(&[r#""is":[7]"#, r#""is_not":[7]"#, r#""matches":"^7$""#, r#""exists":true"#, r#""exists":false"#][..]),
+        ) {
+            let condition: Condition = serde_json::from_str(&format!(r#"{{"field":"id",{test}}}"#)).unwrap();
+            let filter = Filter::new(&[condition], &PathAliases::default(), &ValueFormat::Json).unwrap();
+            let row = format!("{{{}}}", members.join(","));
+            if filter.values[0].holds_plainly(row.as_bytes()) && is_json(row.as_bytes()) {
+                prop_assert!(matches!(filter.takes_row(&row), Ok(true)), "{}", row);
+            }
+        }
+    }
+}

@@ -7,7 +7,7 @@
 //! An [`Engine`] answers a statement once with [`Engine::query`], or keeps it running with [`Engine::follow`] and
 //! [`Engine::follow_into`]. `examples/top_values.rs` is a complete program.
 //!
-//! Each module imports only those before it: `error`, `expressions`, `array_function`, `rows`, `observer`, `settings`,
+//! Each module imports only those before it: `type_names`, `error`, `expressions`, `array_function`, `rows`, `observer`, `settings`,
 //! `json`, `spill`, `statement`, `table`, `catalog`, `pitfalls`, `text_kinds`, `intervals`, `times`, `planner`, `overflow`,
 //! `in_subqueries`, `lossy_casts`, `set_operations`, `short_circuits`, `zoned_results`, `context`, `answer`, `stream`, `engine`.
 

@@ -100,3 +100,73 @@ fn a_key_of_another_length_is_shown_as_bytes_and_is_not_lost() {
     let bytes = bytes.as_array().unwrap();
     assert_eq!(bytes[..3], bytes[3..]);
 }
+
+#[test]
+fn a_replay_keeps_the_bytes_of_decoded_keys_and_refuses_a_rounded_one() {
+    let broker = holding_keys(&[&UUID.replace('-', ""), "112210f47de98115"]);
+    let cat = |format| {
+        printed(command(
+            &broker,
+            &["cat", "t", "-ojson", "-n2", "--key-format", format],
+        ))
+        .0
+    };
+    for format in ["uuid", "long"] {
+        replay(&broker, &cat(format), &[]);
+    }
+    let (bytes, _) = keys(&broker, &[]);
+    let bytes = bytes.as_array().unwrap();
+    assert_eq!([&bytes[2..4], &bytes[4..]], [&bytes[..2]; 2]);
+
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(
+        &file,
+        cat("long").replace("1234567890123456789", "1234567890123456800"),
+    )
+    .unwrap();
+    let mut produce = command(&broker, &["produce", "t", "--format=records"]);
+    let said = produce
+        .arg("--file")
+        .arg(file.path())
+        .output()
+        .unwrap()
+        .stderr;
+    assert!(
+        String::from_utf8(said)
+            .unwrap()
+            .contains("differs from its `raw_key`")
+    );
+}
+
+#[test]
+fn records_that_a_statement_selects_are_replayed_whole() {
+    let broker = holding_keys(&["ff"]);
+    let record = json!({"key": {"hex": "00ff"}, "headers": [["a", "1"], ["a", null], ["b", {"hex": "fe"}]], "timestamp": 1_700_000_000_123_u64, "value": "{ no JSON"});
+    replay(&broker, &record.to_string(), &[]);
+
+    let page = test_support::page("docs/reference/tools.md");
+    let (_, example) = page.split_once("logferry sql --format raw \"").unwrap();
+    let statement = example
+        .split_once("\" |")
+        .unwrap()
+        .0
+        .replace("\\\"orders.dead\\\"", "t");
+    replay(
+        &broker,
+        &printed(sql(
+            &broker.address,
+            &["--format=raw"],
+            &statement.replace("%timeout%", "%no JSON%"),
+        ))
+        .0,
+        &[],
+    );
+
+    let (lines, _) = printed(command(&broker, &["cat", "t", "-ojson", "--from=1"]));
+    let lines = Vec::from_iter(
+        lines
+            .lines()
+            .filter_map(|line| Some(line.split_once("\"timestamp\"")?.1)),
+    );
+    assert!(lines.len() == 2 && lines[0] == lines[1], "{lines:?}");
+}

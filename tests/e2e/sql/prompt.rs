@@ -19,11 +19,12 @@ fn the_prompt_completes_names_describes_tables_changes_its_zone_and_saves_a_resu
     ]);
     broker.create_topic("app.web", 1, &[]);
     let home = tempfile::tempdir().unwrap();
+    fs::write(home.path().join("input.csv"), "n\n1\n").unwrap();
     let mut terminal = Command::new("script");
     terminal
         .args([
             "-qfec",
-            r#"stty cols 200 rows 24; "$BINARY" sql --brokers "$BROKER" --max-rows 20"#,
+            r#"stty cols 200 rows 24; "$BINARY" sql --brokers "$BROKER" --max-rows 20 --strict --table input=input.csv"#,
             "screen",
         ])
         .env("BINARY", logferry().get_program())
@@ -82,6 +83,10 @@ fn the_prompt_completes_names_describes_tables_changes_its_zone_and_saves_a_resu
             .replace('\r', ""),
         "country\nDE\nFR\n"
     );
+    answer_to("select 7 * 11; -- see \\g my rows.csv", "77");
+    answer_to("select 1 \\g ~/one.csv", "1 row saved");
+    answer_to("select 1 \\g input.csv", "would be overwritten");
+    answer_to("select sum(country) from t \\g sum.csv", "was not saved");
     answer_to("select value from range(30);", "--max-rows");
     answer_to("\\g all.json", "30 rows saved");
     answer_to("\\g all.xlsx", ".parquet");

@@ -185,6 +185,10 @@ fn an_id_beyond_64_bits_does_not_find_its_neighbours() {
     for (options, test) in [
         (&[&*parameter][..], "id = $id".to_owned()),
         (&[], format!("id in ({})", id(5))),
+        (
+            &[],
+            format!("id in ({}{})", format!("{},", id(6)).repeat(4_000), id(5)),
+        ),
     ] {
         let (rows, _) = on_topic(&broker, options, &format!("select n from t where {test}"));
         assert_eq!(rows, json!([[5]]));
@@ -205,6 +209,29 @@ fn messages_name_types_as_statements_do() {
             sql(&broker.address, &[], &format!("select {expression} from t")),
             code,
             &[message],
+        );
+    }
+}
+
+#[test]
+fn numbers_in_text_are_not_ordered_by_spelling_in_silence() {
+    let broker = OurBroker::holding(
+        &[("9", "10"), ("30", "4")].map(|(a, b)| json!({"a": a, "b": b, "name": "x"})),
+    );
+    for (statement, warns) in [
+        ("select a from t order by a", true),
+        ("select a from t where a > b", true),
+        (
+            "select a from t order by try_cast(a as double), name",
+            false,
+        ),
+        ("select a from t where a <> b", false),
+    ] {
+        let (_, warnings) = on_topic(&broker, &[], statement);
+        assert_eq!(
+            warnings.contains("by spelling, of numbers in text"),
+            warns,
+            "{statement}: {warnings}"
         );
     }
 }

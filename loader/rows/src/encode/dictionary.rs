@@ -210,9 +210,41 @@ fn hash(bytes: &[u8]) -> u64 {
 mod tests {
     use std::sync::Arc;
 
-    use arrow_array::{Int64Array, StringArray, TimestampNanosecondArray};
+    use arrow_array::{Int64Array, RecordBatch, StringArray, TimestampNanosecondArray};
 
     use super::*;
+
+    #[test]
+    fn a_sample_that_ends_early_decides_as_a_whole_one_does() {
+        for distinct in (3_000..5_400).step_by(50).chain([1, 8_192]) {
+            for (null_step, piece_rows) in [(7, 100), (10_000, 8_192)] {
+                let numbers =
+                    (0..8_192).map(|row| (row % null_step != 1).then_some(row % distinct));
+                let array: ArrayRef = Arc::new(Int64Array::from_iter(numbers));
+                let values = array.len() - array.null_count();
+                let mut whole = DistinctEstimator::new(values);
+                whole.add_all(&array);
+
+                let batch = RecordBatch::try_from_iter([("n", array)]).unwrap();
+                let starts = (0..SAMPLE_ROWS).step_by(piece_rows);
+                let pieces = Vec::from_iter(
+                    starts.map(|start| batch.slice(start, piece_rows.min(SAMPLE_ROWS - start))),
+                );
+                let leaf = Leaf::all(&batch.schema()).remove(0);
+                let repeats = repeats_in(
+                    &mut &pieces[..],
+                    &leaf,
+                    (SAMPLE_ROWS, values),
+                    MAX_DISTINCT_PERCENT,
+                );
+                assert_eq!(
+                    repeats.unwrap(),
+                    whole.is_at_most(MAX_DISTINCT_PERCENT),
+                    "{distinct}"
+                );
+            }
+        }
+    }
 
     #[test]
     fn estimates_are_close_for_numbers_and_strings() {

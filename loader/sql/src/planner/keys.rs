@@ -111,7 +111,10 @@ impl TypedPlanner {
                     key.with_expr(ValueFunction::SortNumber.call(vec![value.clone()])),
                     key.with_expr(self.sort_key(text(value))),
                 ],
-                _ if is_text(&value, schema) => vec![key.with_expr(self.sort_key(value))],
+                _ if is_text(&value, schema) => {
+                    self.note_order_of_numbers(&[&value]);
+                    vec![key.with_expr(self.sort_key(value))]
+                }
                 _ => vec![key.clone()],
             }
         };

@@ -87,6 +87,19 @@ impl TypedPlanner {
         );
     }
 
+    /// Warns if all of these texts hold numbers, because `9` then comes after `10`.
+    pub(super) fn note_order_of_numbers(&self, texts: &[&Expr]) {
+        if texts
+            .iter()
+            .all(|text| self.text_kinds.of([*text]).has(TextKind::Number))
+        {
+            self.note_text_order(
+                "numbers in text",
+                "for their order as numbers, write try_cast(x as double)",
+            );
+        }
+    }
+
     /// Compares two texts as times, unless they cannot be such.
     pub(super) fn compared_as_times(
         &self,
@@ -105,6 +118,7 @@ impl TypedPlanner {
         if !literal_kinds(&[left, right]).all(TextKind::is_time) {
             return None;
         }
+        self.note_order_of_numbers(&[left, right]);
         let kinds = self.text_kinds.of([left, right]);
         if kinds.common_time().is_some() {
             return Some(by(&|text| self.counting_reader().key(text)));
@@ -188,11 +202,8 @@ impl TypedPlanner {
                 }
                 Ok(without_key(call))
             }
-            ("min" | "max", texts) if self.text_kinds.of(&*texts).has(TextKind::Number) => {
-                self.note_text_order(
-                    "numbers in text",
-                    "for their order as numbers, write try_cast(x as double)",
-                );
+            ("min" | "max", [text]) => {
+                self.note_order_of_numbers(&[text]);
                 Ok(call)
             }
             _ => Ok(call),

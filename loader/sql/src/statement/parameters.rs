@@ -8,7 +8,7 @@ use datafusion::sql::sqlparser::keywords::Keyword;
 use datafusion::sql::sqlparser::tokenizer::{Span, Token, TokenWithSpan};
 use loader_rows::decode::is_number;
 
-use super::standard_forms::any_of;
+use super::standard_forms::equals_any;
 use super::template::{fill, text};
 use super::tokens::keyword;
 use crate::error::Error;
@@ -94,13 +94,7 @@ pub(super) fn keep_spellings(syntax: &mut ast::Statement, places: &[Span]) {
                 list,
                 negated,
             } if list.iter().any(|item| marked(item).is_some()) => {
-                let tests = list
-                    .iter()
-                    .map(|item| fill("$1 = $2", &[*expr.clone(), mark(item)]));
-                if let Ok(any) = tests
-                    .collect::<Result<_, _>>()
-                    .and_then(|tests| any_of(tests, *negated))
-                {
+                if let Ok(any) = equals_any(expr, list.iter().map(mark), *negated) {
                     *expression = any;
                 }
             }

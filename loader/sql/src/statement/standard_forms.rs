@@ -3,11 +3,15 @@
 use std::ops::ControlFlow;
 
 use datafusion::sql::sqlparser::ast::{
-    self, BinaryOperator, CharacterLength, DataType, Expr, Function, Ident, Value,
+    self, BinaryOperator, CharacterLength, DataType, Expr, Function, Ident, UnaryOperator, Value,
 };
 
+use super::limits::too_complex;
 use super::template::{fill, is_among, text, text_of};
 use crate::error::Error;
+
+/// A comparison of rows nests once for each field.
+const MAX_ROW_FIELDS: usize = 100;
 
 /// Returns the translation of an expression, if it needs one.
 pub(super) fn translation(expression: &Expr) -> Option<Result<Expr, Error>> {
@@ -67,14 +71,7 @@ pub(super) fn translation(expression: &Expr) -> Option<Result<Expr, Error>> {
             list,
             negated,
         } if list.iter().any(has_branches) => {
-            let tests = list
-                .iter()
-                .map(|item| fill("$1 = $2", &[*expr.clone(), item.clone()]));
-            Some(
-                tests
-                    .collect::<Result<_, _>>()
-                    .and_then(|tests| any_of(tests, *negated)),
-            )
+            Some(equals_any(expr, list.iter().cloned(), *negated))
         }
         Expr::Function(call) if call.over.is_some() => deviation_in_window(call),
         Expr::BinaryOp { left, op, right } => match (&**left, &**right) {
@@ -157,6 +154,13 @@ fn compare_rows(
         BinaryOperator::Gt | BinaryOperator::GtEq => "$1 > $2 or ($1 = $2 and $3)",
         _ => return None,
     };
+    if left.len() > MAX_ROW_FIELDS {
+        return Some(Err(too_complex(
+            MAX_ROW_FIELDS,
+            "fields in a row that is compared",
+        )));
+    }
+
     let mut pairs = left.iter().cloned().zip(right.iter().cloned()).rev();
     let last = fill(
         &format!("$1 {operator} $2"),
@@ -177,18 +181,40 @@ fn row_in_list(row: &[Expr], list: &[Expr], is_negated: bool) -> Option<Result<E
     };
     let tests: Vec<_> = list.iter().map(equals).collect::<Option<_>>()?;
     let tests = tests.into_iter().collect::<Result<Vec<_>, _>>();
-    Some(tests.and_then(|tests| any_of(tests, is_negated)))
+    Some(tests.map(|tests| any_of(tests, is_negated)))
+}
+
+/// Spells out `value in (items)` with `=` and `or`.
+pub(super) fn equals_any(
+    value: &Expr,
+    items: impl Iterator<Item = Expr>,
+    is_negated: bool,
+) -> Result<Expr, Error> {
+    let tests = items.map(|item| fill("$1 = $2", &[value.clone(), item]));
+    Ok(any_of(tests.collect::<Result<_, _>>()?, is_negated))
 }
 
 /// Joins tests by `or` in a balanced tree, so that a long list does not nest deeply.
-pub(super) fn any_of(mut tests: Vec<Expr>, is_negated: bool) -> Result<Expr, Error> {
-    while tests.len() > 1 {
-        let joined = tests
-            .chunks(2)
-            .map(|pair| fill(if pair.len() == 2 { "$1 or $2" } else { "$1" }, pair));
-        tests = joined.collect::<Result<_, _>>()?;
+fn any_of(mut tests: Vec<Expr>, is_negated: bool) -> Expr {
+    let any = if tests.len() > 1 {
+        let later = tests.split_off(tests.len() / 2);
+        Expr::BinaryOp {
+            left: any_of(tests, false).into(),
+            op: BinaryOperator::Or,
+            right: any_of(later, false).into(),
+        }
+    } else {
+        tests
+            .pop()
+            .unwrap_or_else(|| Expr::value(Value::Boolean(false)))
+    };
+    match is_negated {
+        true => Expr::UnaryOp {
+            op: UnaryOperator::Not,
+            expr: any.into(),
+        },
+        false => any,
     }
-    fill(if is_negated { "not $1" } else { "$1" }, &tests)
 }
 
 /// Respells a pattern of `like` for the backslash as its escape.

@@ -77,24 +77,41 @@ pub(super) async fn kinds_in(
     {
         tracing::debug!(%error, "cannot sample text");
     }
-    let kinds = sample.values.into_iter().filter_map(|(mut path, values)| {
-        Some((path.pop()?, Origin::Kind(TextKind::of_most(&values))))
-    });
-    let numbers = sample.with_numbers.into_iter();
-    kinds
-        .chain(numbers.map(|name| (name, Origin::JsonNumbers)))
-        .collect()
+    sample.origins()
 }
 
 struct Sample<'a> {
     fields: &'a BTreeSet<String>,
     /// The kinds of the values at each path.
     values: BTreeMap<Vec<String>, Vec<TextKind>>,
-    /// The fields that have a number without quotes.
-    with_numbers: BTreeSet<String>,
+    /// The paths that have a number without quotes.
+    with_numbers: BTreeSet<Vec<String>>,
 }
 
 impl Sample<'_> {
+    fn origins(&self) -> Vec<(String, Origin)> {
+        let kinds = self.values.iter().filter_map(|(path, values)| {
+            Some((
+                path.last()?.clone(),
+                Origin::Kind(TextKind::of_most(values)),
+            ))
+        });
+
+        // The planner knows a field only by its last name, so all fields with that name must have numbers.
+        let has_only_numbers = |name: &&String| {
+            let mut paths = self.values.keys().filter(|path| path.last() == Some(name));
+            paths.all(|path| self.with_numbers.contains(path))
+        };
+        let numbers = self
+            .with_numbers
+            .iter()
+            .filter_map(|path| path.last())
+            .filter(has_only_numbers);
+        kinds
+            .chain(numbers.map(|name| (name.clone(), Origin::JsonNumbers)))
+            .collect()
+    }
+
     /// Counts the wanted fields of text in a column, or in a part of one.
     fn wanted_in(&self, field: &Field, name: &str) -> usize {
         match field.data_type() {
@@ -152,9 +169,9 @@ impl Sample<'_> {
             for element in elements {
                 self.add(path, element, depth + 1);
             }
-        } else if let Some(name) = path.last().filter(|name| self.fields.contains(*name)) {
+        } else if path.last().is_some_and(|name| self.fields.contains(name)) {
             if is_number(json) {
-                self.with_numbers.insert(name.clone());
+                self.with_numbers.insert(path.clone());
             }
             self.values
                 .entry(path.clone())

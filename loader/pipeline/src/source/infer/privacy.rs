@@ -147,9 +147,12 @@ impl InferenceInput<'_> {
         }
         let (mut copies, mut same_names) = (BTreeSet::new(), BTreeSet::new());
         let mut add = |json: &str| {
-            let (with_name, with_value) = rules.same_names_and_copies_in(json);
+            let (with_name, with_value) = match is_new {
+                true => rules.same_names_and_copies_in(json),
+                false => (rules.same_names_in(json), Vec::new()),
+            };
             same_names.extend(with_name);
-            copies.extend(with_value.into_iter().filter(|_| is_new));
+            copies.extend(with_value);
         };
         self.sample_as_json(&found.format, RecordPart::Value, &mut add)
             .await?;

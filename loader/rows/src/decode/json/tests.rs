@@ -525,7 +525,7 @@ fn null_structs_keep_their_rows_around_a_bad_record() {
 /// A space before its colon keeps a member off the fast path, and leaves the positions of faults as they are.
 #[test]
 fn plain_members_give_the_rows_and_reasons_of_the_general_decoder() {
-    const VALUES: &str = r#"null|nul|nullx|0|-0|01|-|-7|1.0|1e2|12x|999999999999999999|9223372036854775808|-9223372036854775808|""|"é"|"a\nb"|"open|true|{"x": 1,"x": 2}|{"x": 1}| 1|"#;
+    const VALUES: &str = r#"null|nul|nullx|0|-0|01|-|-7|1.0|1e2|12x|999999999999999999|9223372036854775808|-9223372036854775808|""|"é"|"a\nb"|"open|true|false|truex|fals|2147483647|2147483648|9223372036825200|-9223372036832400|{"x": 1,"x": 2}|{"x": 1}| 1|"#;
     const ENDS: &str =
         r#"}| }|,}|, }|,||, "b": 2}|,  "b": 2}|,"b": 2,"a": null}|,"a": null}|,"c": 1,"b": 2}"#;
     for column in [
@@ -533,6 +533,9 @@ fn plain_members_give_the_rows_and_reasons_of_the_general_decoder() {
         ("a!", "int64"),
         ("a", "string"),
         ("a", "float64"),
+        ("a", "int32"),
+        ("a", "timestamp_ms"),
+        ("a", "boolean"),
         ("a", "struct<x: int64>"),
     ] {
         let schema = schema(&[column, ("b", "int64")]);
