@@ -96,22 +96,22 @@ fn list() -> std::io::Result<()> {
 
 /// Returns the page, the command's help or the section that the query names, or else the results of a search.
 fn find(query: &str) -> Result<String, Failure> {
+    let sections = sections::all(&PAGES);
+    let is_addressed =
+        |section: &&Section| query.contains('/') && section.address().eq_ignore_ascii_case(query);
+    if let Some(Section { page, text, .. }) = sections.iter().find(is_addressed) {
+        return Ok(format!(
+            "{}\n\nFrom `logferry docs {page}`.",
+            text.trim_end()
+        ));
+    }
     if let Some(text) = page(query) {
         return Ok(text.to_owned());
-    }
-    let sections = sections::all(&PAGES);
-    let help = help(query);
-    if let Some(section) = addressed(query, &sections).filter(|_| help.is_none()) {
-        return Ok(format!(
-            "{}\n\nFrom `logferry docs {}`.",
-            section.text.trim_end(),
-            section.page
-        ));
     }
 
     let index = Index::new(&sections);
     let found = index.search(query);
-    if let Some(help) = help {
+    if let Some(help) = help(query) {
         let others = found
             .hits
             .iter()
@@ -121,21 +121,16 @@ fn find(query: &str) -> Result<String, Failure> {
     if found.hits.is_empty() {
         return Err(not_found(query, &index));
     }
+
+    let unknown = match found.unknown.as_slice() {
+        [] => String::new(),
+        words => format!(" (the manual does not mention `{}`)", words.join("` or `")),
+    };
     let list = hits::list(found.hits.iter());
     Ok(format!(
-        "The best sections for `{}`:\n{list}",
+        "The best sections for `{}`{unknown}:\n{list}",
         found.words.join(" ")
     ))
-}
-
-/// Returns the section that a page's name and a heading identify, as in `loading dead-runs`.
-fn addressed<'a>(query: &str, sections: &'a [Section]) -> Option<&'a Section> {
-    let (page, heading) = query.split_once(' ')?;
-    let heading = words(heading);
-    let mut of_page = sections
-        .iter()
-        .filter(|section| section.page.eq_ignore_ascii_case(page));
-    of_page.find(|section| words(section.heading) == heading)
 }
 
 /// Returns the text of the page that a name or link refers to.

@@ -137,13 +137,13 @@ fn docs_finds_settings_flags_codes_problems_and_the_words_of_kafka() {
         ("dlq", "retry-bad-records"),
         ("rollback", "maintenance"),
         ("s3", "object-storage"),
-        ("lag", "load-monitoring"),
+        ("lag", "tools"),
     ] {
         let found = found(query);
         let mut pages = found
             .iter()
             .take(3)
-            .filter_map(|address| address.split(' ').next());
+            .filter_map(|address| address.split('/').next());
         assert!(pages.any(|found| found == page), "{query}: {found:?}");
     }
 }
@@ -151,7 +151,7 @@ fn docs_finds_settings_flags_codes_problems_and_the_words_of_kafka() {
 #[test]
 fn docs_prints_each_section_that_it_lists() {
     for address in found("lease timeout") {
-        let section = docs(&Vec::from_iter(address.split(' ')));
+        let section = docs(&[&address]);
         assert!(
             section.starts_with('#') && section.contains("lease"),
             "{address}"
@@ -164,6 +164,14 @@ fn docs_forgives_spelling_case_and_punctuation() {
     for query in ["Kerberos TICKET", "kerbreos tikcet", "(kerberos.*ticket[?"] {
         assert_eq!(found(query), found("kerberos ticket"), "{query}");
     }
+}
+
+#[test]
+fn docs_names_the_words_that_it_leaves_out() {
+    assert!(
+        docs(&["zzzzzzzz", "lease"])
+            .starts_with("The best sections for `lease` (the manual does not mention `zzzzzzzz`)")
+    );
 }
 
 #[test]

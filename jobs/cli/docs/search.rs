@@ -39,6 +39,8 @@ const MINOR_PAGES: [(&str, f64); 13] = [
 pub(super) struct Found {
     /// The words that were searched, after their spelling was corrected.
     pub(super) words: Vec<String>,
+    /// The words that were left out, because the manual has nothing like them.
+    pub(super) unknown: Vec<String>,
     /// The best section comes first.
     pub(super) hits: Vec<Hit>,
 }
@@ -58,6 +60,8 @@ struct Entry {
     body: Vec<String>,
     /// The first cell of each row of a table.
     defined: Vec<Vec<String>>,
+    /// The texts of the links that lead here.
+    called: Vec<String>,
 }
 
 pub(super) struct Index {
@@ -79,6 +83,7 @@ impl Index {
             stems
         };
 
+        let links = link_texts(sections);
         let entry = |section: &Section| {
             let rows = section
                 .body
@@ -89,6 +94,7 @@ impl Index {
                 title: stems(&format!("{} {}", section.page, section.title)),
                 heading: read(section.heading),
                 body: read(section.body),
+                called: links.get(&section.address()).cloned().unwrap_or_default(),
                 defined: rows
                     .filter_map(|row| row.split('|').next())
                     .map(stems)
@@ -110,7 +116,13 @@ impl Index {
     }
 
     pub(super) fn search(&self, query: &str) -> Found {
-        let words = Vec::from_iter(words(query).iter().filter_map(|word| self.corrected(word)));
+        let (mut unknown, typed, mut words) = (Vec::new(), words(query), Vec::new());
+        for word in typed {
+            match self.corrected(&word) {
+                Some(corrected) => words.push(corrected),
+                None => unknown.push(word),
+            }
+        }
         let typed = Vec::from_iter(words.iter().map(|word| stem(word)));
 
         // The scores of different wordings are not comparable, so the best section of each gets the same score.
@@ -125,7 +137,11 @@ impl Index {
         hits.sort_by(|one, other| other.score.total_cmp(&one.score));
         let mut seen = std::collections::BTreeSet::new();
         hits.retain(|hit| seen.insert(hit.section.address()));
-        Found { words, hits }
+        Found {
+            words,
+            unknown,
+            hits,
+        }
     }
 
     /// Lists the manual's words that are at most `edits` away from `word`: the nearest first, and then the commonest.
@@ -204,7 +220,8 @@ impl Entry {
             let count = self.body.iter().filter(|word| word == term).count();
             let here = frequency(count)
                 + bonus(self.heading.contains(term), 0.7)
-                + bonus(self.title.contains(term), 0.3);
+                + bonus(self.title.contains(term), 0.3)
+                + bonus(self.called.contains(term), 0.3);
             score += weight * here;
             matched += bonus(here > 0.0, *weight);
             total += weight;
@@ -237,6 +254,33 @@ impl Entry {
     }
 }
 
+/// Returns the stems of the links' texts, by the address of the section to which they lead.
+fn link_texts(sections: &[Section]) -> BTreeMap<String, Vec<String>> {
+    let mut texts = BTreeMap::<_, Vec<_>>::new();
+    for section in sections {
+        for link in section.body.split('[') {
+            let Some((text, (target, _))) = link
+                .split_once("](")
+                .and_then(|(text, rest)| Some((text, rest.split_once(')')?)))
+            else {
+                continue;
+            };
+            let (file, anchor) = target.split_once('#').unwrap_or((target, ""));
+            let page = file
+                .rsplit('/')
+                .next()
+                .and_then(|name| name.strip_suffix(".md"))
+                .unwrap_or(section.page);
+            let address = format!("{page}/{}", words(anchor).join("-"));
+            texts
+                .entry(address.trim_end_matches('/').to_owned())
+                .or_default()
+                .extend(stems(text));
+        }
+    }
+    texts
+}
+
 /// Returns the terms once for each synonym among them, with the manual's words in its place.
 fn translations(terms: &[String]) -> Vec<Vec<String>> {
     let translate = |(typed, ours): &(&str, &str)| {
@@ -266,7 +310,15 @@ fn stem(word: &str) -> String {
         let shorter = endings.iter().find_map(|ending| stem.strip_suffix(ending));
         stem = shorter.filter(|shorter| shorter.len() >= 3).unwrap_or(stem);
     }
-    stem.to_owned()
+
+    // `overlapping` has one more `p` than `overlap`.
+    match stem.as_bytes() {
+        [_, _, .., one, other] if one == other && one.is_ascii_alphabetic() => {
+            stem.split_at(stem.len() - 1).0
+        }
+        _ => stem,
+    }
+    .to_owned()
 }
 
 /// Replaces each Markdown link by its text.
@@ -311,8 +363,8 @@ mod tests {
 
     #[test]
     fn a_definition_or_a_heading_precedes_a_mention() {
-        assert_eq!(found("max_past"), ["loads keys", "loads"]);
-        assert_eq!(found("merged"), ["loads merging", "tables"]);
+        assert_eq!(found("max_past"), ["loads/keys", "loads"]);
+        assert_eq!(found("merged"), ["loads/merging", "tables"]);
     }
 
     #[test]
@@ -324,7 +376,7 @@ mod tests {
             "dlq",
             "what is a DLQ?",
         ] {
-            assert_eq!(found(query)[0], "loads rejected-records", "{query}");
+            assert_eq!(found(query)[0], "loads/rejected-records", "{query}");
         }
     }
 

@@ -17,12 +17,12 @@ pub(super) struct Section {
 }
 
 impl Section {
-    /// Returns the words after `logferry docs` that print this section.
+    /// Returns the word after `logferry docs` that prints this section.
     pub(super) fn address(&self) -> String {
         if self.heading == self.title {
             return self.page.to_owned();
         }
-        format!("{} {}", self.page, words(self.heading).join("-"))
+        format!("{}/{}", self.page, words(self.heading).join("-"))
     }
 }
 
@@ -102,7 +102,7 @@ mod tests {
             ("a.timer", "# Runs\n"),
         ]);
         let addresses = Vec::from_iter(sections.iter().map(Section::address));
-        assert_eq!(addresses, ["a", "a old-runs", "a old", "a next"]);
+        assert_eq!(addresses, ["a", "a/old-runs", "a/old", "a/next"]);
         assert_eq!(sections[1].text, "## Old runs\n```\n# runs\n```\n### Old\n");
         assert_eq!(sections[1].body, "```\n# runs\n```\n");
     }
