@@ -61,7 +61,7 @@ pub(crate) fn generate(python: &Python, directory: &Path, records: u64) -> Resul
 pub(crate) fn run(records: u64, rounds: usize) -> Result<()> {
     let (_pages, workload) = (fill_page_cache()?, Workload::new(records)?);
     say(
-        "polars and DuckDB read a file, not the topic. \"+ coordinates\" is logferry with its default extra columns.",
+        "polars and DuckDB read a file, not the topic. \"no coordinates\" is logferry without its default extra columns.",
     )?;
     for (name, modules) in [
         (
@@ -118,8 +118,8 @@ impl Workload {
             command
         };
         let mut loaders = vec![
-            ("logferry", self.load_command(format, false)?),
-            ("+ coordinates", self.load_command(format, true)?),
+            ("logferry", self.load_command(format, true)?),
+            ("no coordinates", self.load_command(format, false)?),
             ("Python script", peer("load_python.py", &[format, broker])),
             ("polars (file)", peer("load_polars.py", &[format])),
         ];

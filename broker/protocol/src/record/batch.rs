@@ -151,7 +151,8 @@ impl RecordBatch {
 
 /// The checksum the bytes of a batch should have: CRC-32C from the attributes to the end.
 pub(super) fn checksum(batch: &[u8]) -> u32 {
-    crc32c::crc32c(batch.get(CRC_FROM..).unwrap_or_default())
+    // iSCSI's checksum is CRC-32C. This library uses carry-less multiplication, which halves the time of a large batch.
+    crc_fast::crc32_iscsi(batch.get(CRC_FROM..).unwrap_or_default())
 }
 
 /// The batches in `bytes`, such as a partition's part of a fetch, as slices of it.

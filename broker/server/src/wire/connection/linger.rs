@@ -1,8 +1,9 @@
 //! Decides when a connection waits a moment for more produce requests, to handle them together.
 //!
 //! In a cluster, each append costs a fetch and a write on every follower, almost whatever its size. A producer that
-//! streams at a high rate is therefore read in pieces of up to [`TARGET_BYTES`] bytes. A client that waits for its responses
-//! would only be slowed down, so lingering backs off after a few wasted waits.
+//! streams at a high rate is therefore read in pieces of up to [`TARGET_BYTES`] bytes. An idempotent producer sends only
+//! [`WINDOW`] requests before it waits for a response, so for it a short wait ends at that number. Any other client that waits for
+//! its responses would only be slowed down, so each kind of lingering backs off after a few wasted waits.
 //!
 //! ```text
 //!  low rate ◄─► lingering ─ too many wasted waits ─► backoff ─► lingering
@@ -16,12 +17,17 @@ use tokio::time::Instant;
 pub(super) const TARGET_BYTES: usize = 1024 * 1024;
 pub(super) const SILENCE: Duration = Duration::from_millis(4);
 
-/// A wait counts as useful only if at least this many requests arrive. Idempotent producers, and Java's by default,
-/// keep at most five in flight.
-pub(super) const MIN_REQUESTS: usize = 6;
+/// The requests that idempotent producers, and Java's by default, keep in flight at most.
+pub(super) const WINDOW: usize = 5;
+/// The longest wait for that many.
+pub(super) const WINDOW_WAIT: Duration = Duration::from_millis(5);
+/// A wait for [`TARGET_BYTES`] counts as useful only if at least this many requests arrive.
+pub(super) const MIN_REQUESTS: usize = WINDOW + 1;
 
 /// The bytes within [`PERIOD`] that make a high rate: 20 MB a second.
-const HIGH_RATE: usize = 1_000_000;
+pub(super) const HIGH_RATE: usize = 1_000_000;
+/// The same for a wait for the window: 10 MB a second.
+pub(super) const WINDOW_RATE: usize = HIGH_RATE / 2;
 const PERIOD: Duration = Duration::from_millis(50);
 
 /// The initial and the maximum number of wasted waits before lingering is switched off. Each useful wait allows
@@ -36,6 +42,8 @@ const LONGEST_REST: Duration = Duration::from_secs(10);
 /// One connection's recent history.
 #[derive(Debug)]
 pub(super) struct Linger {
+    /// The bytes within [`PERIOD`] from which it is on.
+    high_rate: usize,
     /// The start of the present period, and its bytes.
     period: (Instant, usize),
     /// The moment until which the rate counts as high.
@@ -47,8 +55,9 @@ pub(super) struct Linger {
 }
 
 impl Linger {
-    pub(super) fn new(now: Instant) -> Self {
+    pub(super) fn new(high_rate: usize, now: Instant) -> Self {
         Self {
+            high_rate,
             period: (now, 0),
             busy_until: now,
             credit: FIRST_CREDIT,
@@ -67,7 +76,7 @@ impl Linger {
             self.period = (now, 0);
         }
         self.period.1 += bytes;
-        if self.period.1 >= HIGH_RATE {
+        if self.period.1 >= self.high_rate {
             (self.period, self.busy_until) = ((now, 0), now + 2 * PERIOD);
         }
     }
@@ -100,7 +109,7 @@ mod tests {
     /// Feeds `bytes` each millisecond for ten seconds, and returns the number of waits, which `end` judges.
     fn waits(bytes: usize, mut end: impl FnMut(&mut Linger, Instant)) -> usize {
         let start = Instant::now();
-        let (mut linger, mut waits) = (Linger::new(start), 0);
+        let (mut linger, mut waits) = (Linger::new(HIGH_RATE, start), 0);
         for now in (0..10_000).map(|step| start + step * MS) {
             if linger.is_on(now) {
                 waits += 1;
@@ -136,9 +145,21 @@ mod tests {
     }
 
     #[test]
+    fn a_wait_for_the_window_begins_at_half_the_rate() {
+        let start = Instant::now();
+        let is_on = |rate, bytes| {
+            let mut linger = Linger::new(rate, start);
+            linger.count(bytes, start);
+            linger.is_on(start)
+        };
+        assert!(is_on(WINDOW_RATE, HIGH_RATE / 2) && !is_on(HIGH_RATE, HIGH_RATE / 2));
+        assert!(!is_on(WINDOW_RATE, HIGH_RATE / 2 - 1));
+    }
+
+    #[test]
     fn gathering_ends_with_the_high_rate() {
         let start = Instant::now();
-        let mut linger = Linger::new(start);
+        let mut linger = Linger::new(HIGH_RATE, start);
         linger.count(HIGH_RATE, start);
         assert!(linger.is_on(start + PERIOD) && !linger.is_on(start + 2 * PERIOD));
     }

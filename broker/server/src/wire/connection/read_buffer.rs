@@ -80,6 +80,8 @@ pub(super) struct ReadBuffer {
     wide: Option<OwnedSemaphorePermit>,
     /// Absent on a single broker, where an append is cheap, and if `produce_linger` is 0.
     linger: Option<Linger>,
+    /// The same for the short waits for a producer's window.
+    window: Option<Linger>,
     /// In-flight permit for a request that exceeds that size.
     in_flight: Option<OwnedSemaphorePermit>,
     /// Permit for the single-request reserve.
@@ -93,14 +95,16 @@ pub(super) struct ReadBuffer {
 impl ReadBuffer {
     /// Creates an empty buffer, which accepts only small requests until [`ReadBuffer::trust`].
     pub(super) fn new(shared: &Arc<Shared>, stop: &CancellationToken) -> Self {
+        let lingers = shared.member.is_some() && !shared.config.produce_linger.is_zero();
+        let history = |rate| lingers.then(|| Linger::new(rate, Instant::now()));
         Self {
             shared: Arc::clone(shared),
             stop: stop.clone(),
             buffer: BytesMut::new(),
             large: None,
             wide: None,
-            linger: (shared.member.is_some() && !shared.config.produce_linger.is_zero())
-                .then(|| Linger::new(Instant::now())),
+            linger: history(linger::HIGH_RATE),
+            window: history(linger::WINDOW_RATE),
             in_flight: None,
             set_aside: None,
             timer: None,
@@ -120,7 +124,7 @@ impl ReadBuffer {
 
     /// Counts the bytes of produce requests that were taken.
     pub(super) fn count(&mut self, bytes: usize) {
-        if let Some(linger) = &mut self.linger {
+        for linger in self.linger.iter_mut().chain(&mut self.window) {
             linger.count(bytes, Instant::now());
         }
     }
@@ -179,6 +183,8 @@ impl ReadBuffer {
         }
         if self.should_linger() {
             self.linger(stream).await;
+        } else if self.should_await_window() {
+            self.await_window(stream).await;
         }
         if let Some(request) = self.ready() {
             return Ok(Some(request));
@@ -191,13 +197,8 @@ impl ReadBuffer {
 
     /// Returns true if the request that has begun to arrive should wait for more, and takes the memory for them.
     fn should_linger(&mut self) -> bool {
-        let is_small_produce = |(prefix, request): (&[u8; frame::PREFIX_LEN], &[u8])| {
-            let limit = linger::TARGET_BYTES / linger::MIN_REQUESTS;
-            frame::parse_length(*prefix, frame::MIN_REQUEST_LEN, limit).is_ok()
-                && handlers::is_produce(request)
-        };
-        let begun = self.buffer.split_first_chunk();
-        let suits = self.is_lingering() && begun.is_some_and(is_small_produce);
+        let suits =
+            self.is_lingering() && self.begins_produce(linger::TARGET_BYTES / linger::MIN_REQUESTS);
         let budget = &self.shared.request_memory.large;
         let may_widen = self.large.is_some() && self.wide.is_none();
         // Half of the budget stays for large buffers, which save more.
@@ -228,6 +229,43 @@ impl ReadBuffer {
         match &mut self.linger {
             Some(linger) if is_hit => linger.useful_wait(),
             Some(linger) => linger.wasted_wait(Instant::now()),
+            None => {}
+        }
+    }
+
+    /// Returns true if the request that has begun to arrive is a produce request of at most `limit` bytes.
+    fn begins_produce(&self, limit: usize) -> bool {
+        self.buffer
+            .split_first_chunk()
+            .is_some_and(|(prefix, request)| {
+                frame::parse_length(*prefix, frame::MIN_REQUEST_LEN, limit).is_ok()
+                    && handlers::is_produce(request)
+            })
+    }
+
+    fn should_await_window(&self) -> bool {
+        let is_on = |window: &Linger| window.is_on(Instant::now());
+        self.large.is_some()
+            && self.window.as_ref().is_some_and(is_on)
+            && self.begins_produce(LARGE_BUFFER / linger::WINDOW)
+    }
+
+    /// Reads on until the client has sent all requests that an idempotent producer may have in flight.
+    async fn await_window(&mut self, stream: &mut Stream) {
+        let deadline = Instant::now() + self.shared.config.produce_linger.min(linger::WINDOW_WAIT);
+        let mut is_hit = true;
+        while is_hit
+            && self.buffer.len() < LARGE_BUFFER
+            && !holds_requests(&self.buffer, linger::WINDOW)
+        {
+            is_hit = matches!(
+                timeout_at(deadline, self.fill(stream, LARGE_BUFFER)).await,
+                Ok(Ok(1..))
+            );
+        }
+        match &mut self.window {
+            Some(window) if is_hit => window.useful_wait(),
+            Some(window) => window.wasted_wait(Instant::now()),
             None => {}
         }
     }
