@@ -38,8 +38,8 @@ impl CopyArgs {
             }
         }
         if let Some(name) = selection.unmet(&copies).first() {
-            let what = format!("{name} is not a mirrored topic in a logferry cluster");
-            let remedy = "`logferry mirror status FILE` lists the mirrored topics";
+            let what = format!("{name} is not a mirrored topic in the cluster at --brokers");
+            let remedy = "give --brokers the logferry cluster that has the copies; `logferry mirror list` with the same --brokers lists them";
             return Err(Failure::usage(what).try_this(remedy));
         }
         let names = copies.into_iter().map(|topic| topic.name);

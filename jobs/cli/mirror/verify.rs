@@ -43,6 +43,16 @@ impl MirrorVerify {
                 "read both with isolation.level=read_committed, or check that --brokers and --source are the right way round",
             ));
         }
+
+        // A cluster that was started from a copy of another's directory has the same id, but other addresses.
+        let (of_copy, of_source) = (copy.cluster().await?, source.cluster().await?);
+        if of_copy.cluster_id == of_source.cluster_id && of_copy.brokers == of_source.brokers {
+            return Err(
+                Failure::usage("--brokers and --source are the same cluster")
+                    .try_this("give --brokers the address of the cluster that has the copies"),
+            );
+        }
+
         let (mut clean, mut omissions) = (true, Omissions::default());
         if self.topics.is_empty() {
             omissions.check_rights(&copy, Listing::Topics).await;

@@ -126,6 +126,7 @@ has_all() { logferry mirror status mirror.toml | grep 'following, 0 records behi
 @ mirror status
 @ mirror list
 @ mirror verify
+logferry mirror verify views --source 127.0.0.1:9092 |& says 'are the same cluster'
 @ mirror pause
 @ mirror resume
 @ mirror promote
