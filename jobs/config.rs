@@ -247,13 +247,13 @@ pub fn read_mirror_process(file: &Path) -> Result<MirrorProcess, Failure> {
         if has_target {
             failure
         } else {
-            failure.try_this(WITHOUT_TARGET)
+            failure.and_then_try(WITHOUT_TARGET)
         }
     })
 }
 
-const WITHOUT_TARGET: &str = "add a `[target]` table with the `brokers` to copy into. If this is a broker's file, start its mirrors with \
-                              `logferry broker --config`, and set `broker.admin_listen` for `logferry mirror status`";
+const WITHOUT_TARGET: &str = "if this is a broker's file, start its mirrors with `logferry broker --config`, and set \
+                              `broker.admin_listen` for `logferry mirror status`";
 
 /// Reads the admin address from the file of a broker or of `logferry mirror`.
 ///
