@@ -17,7 +17,7 @@ pub const DEFAULT_BROKERS: &str = "127.0.0.1:9092";
 /// The arguments that name a cluster.
 #[derive(Debug, Args)]
 pub struct Brokers {
-    /// Bootstrap brokers, `host:port`, separated by commas [default: those of --client-config, or 127.0.0.1:9092].
+    /// Bootstrap brokers, `host:port`, separated by commas [default: the brokers in --client-config, or 127.0.0.1:9092].
     #[arg(
         long,
         short,

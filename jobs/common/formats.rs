@@ -66,7 +66,7 @@ pub struct FormatArguments {
     /// The envelope that wraps each row, such as Debezium's [default: `init` and `sql` detect it].
     #[arg(long, value_parser = ["none", "connect", "debezium"])]
     envelope: Option<String>,
-    /// Decode the keys in this format. The types from `short` to `uuid` are those of Java's serializers.
+    /// Decode the keys in this format. The formats from `short` to `uuid` read what Java's serializers write.
     #[arg(long, value_name = "FORMAT", value_parser = PossibleValuesParser::new(["json", "avro", "protobuf", "text"].iter().chain(&JAVA_TYPES)))]
     key_format: Option<String>,
     /// A regular expression for the whole line, whose named groups are the fields.

@@ -143,7 +143,8 @@ impl Session {
         let settings = self.settings();
         let statement = statement.to_owned();
         let file = file.to_owned();
-        let (progress, is_strict) = (Arc::clone(&self.progress), self.arguments.strict);
+        let progress = Arc::clone(&self.progress);
+        let is_strict = self.arguments.strict;
         let is_refused = move || is_strict && progress.take_incomplete();
         let is_exact = self.arguments.exact;
         let mut interrupt = signal(SignalKind::interrupt())?;

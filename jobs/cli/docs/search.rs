@@ -116,14 +116,15 @@ impl Index {
     }
 
     pub(super) fn search(&self, query: &str) -> Found {
-        let (mut unknown, typed, mut words) = (Vec::new(), words(query), Vec::new());
-        for word in typed {
+        let mut known = Vec::new();
+        let mut unknown = Vec::new();
+        for word in words(query) {
             match self.corrected(&word) {
-                Some(corrected) => words.push(corrected),
+                Some(corrected) => known.push(corrected),
                 None => unknown.push(word),
             }
         }
-        let typed = Vec::from_iter(words.iter().map(|word| stem(word)));
+        let typed = Vec::from_iter(known.iter().map(|word| stem(word)));
 
         // The scores of different wordings are not comparable, so the best section of each gets the same score.
         let mut hits = Vec::new();
@@ -138,7 +139,7 @@ impl Index {
         let mut seen = std::collections::BTreeSet::new();
         hits.retain(|hit| seen.insert(hit.section.address()));
         Found {
-            words,
+            words: known,
             unknown,
             hits,
         }
@@ -191,12 +192,15 @@ impl Index {
         }
         let weights = Vec::from_iter(telling.into_iter().map(|term| (term, self.rarity(term))));
 
-        let hits = self.entries.iter().map(|entry| Hit {
-            section: entry.section,
-            terms: terms.to_vec(),
-            score: entry.score(terms, &weights, self.average_length),
-        });
-        hits.filter(|hit| hit.score > 0.0).collect()
+        let hit = |entry: &Entry| {
+            let score = entry.score(terms, &weights, self.average_length);
+            (score > 0.0).then(|| Hit {
+                section: entry.section,
+                terms: terms.to_vec(),
+                score,
+            })
+        };
+        self.entries.iter().filter_map(hit).collect()
     }
 
     /// Returns the term's inverse document frequency.
@@ -215,7 +219,9 @@ impl Entry {
         let frequency = |count: usize| real(count) / (real(count) + SATURATION * length);
         let bonus = |applies: bool, amount: f64| if applies { amount } else { 0.0 };
 
-        let (mut score, mut matched, mut total) = (0.0, 0.0, 0.0);
+        let total: f64 = weights.iter().map(|(_, weight)| weight).sum();
+        let mut score = 0.0;
+        let mut matched = 0.0;
         for (term, weight) in weights {
             let count = self.body.iter().filter(|word| word == term).count();
             let here = frequency(count)
@@ -224,18 +230,17 @@ impl Entry {
                 + bonus(self.called.contains(term), 0.3);
             score += weight * here;
             matched += bonus(here > 0.0, *weight);
-            total += weight;
         }
         if matched == 0.0 {
             return 0.0;
         }
 
-        // A cell such as `grouping.max_past` defines its last words.
         let together = |text: &[String]| {
             text.windows(phrase.len())
                 .filter(|part| *part == phrase)
                 .count()
         };
+        // A cell such as `grouping.max_past` defines its last words.
         let is_defined = self.defined.iter().any(|cell| {
             cell.ends_with(phrase) && cell.len() <= phrase.len() + 1
                 || cell.starts_with(phrase) && phrase.len() > 1

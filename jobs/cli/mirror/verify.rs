@@ -45,7 +45,8 @@ impl MirrorVerify {
         }
 
         // A cluster that was started from a copy of another's directory has the same id, but other addresses.
-        let (of_copy, of_source) = (copy.cluster().await?, source.cluster().await?);
+        let of_copy = copy.cluster().await?;
+        let of_source = source.cluster().await?;
         if of_copy.cluster_id == of_source.cluster_id && of_copy.brokers == of_source.brokers {
             return Err(
                 Failure::usage("--brokers and --source are the same cluster")

@@ -106,7 +106,8 @@ mod tests {
             let json = format!(r#"{{"run":"{run}","note":"{}"}}"#, "a".repeat(10_000));
             recent.parse(&RawValue::from_string(json).unwrap()).unwrap()
         };
-        let (in_use, unused) = (parse(0), parse(1));
+        let in_use = parse(0);
+        let unused = parse(1);
         for run in 2..300 {
             assert_eq!(parse(run)["run"], run.to_string());
             assert!(Arc::ptr_eq(&parse(0).0, &in_use.0));

@@ -35,7 +35,9 @@ pub(super) struct ColumnSample {
 
 impl ColumnSample {
     pub(super) fn take(source: &mut dyn LeafSource, leaf: &Leaf) -> Result<Self, EncodeError> {
-        let (mut values, mut longest, mut is_text) = (0, 0, false);
+        let mut values = 0;
+        let mut longest = 0;
+        let mut is_text = false;
         visit_first(source, leaf, SAMPLE_ROWS, |piece| {
             values += piece.len() - piece.null_count();
             longest = longest.max(longest_in(piece));

@@ -109,7 +109,8 @@ mod tests {
     /// Feeds `bytes` each millisecond for ten seconds, and returns the number of waits, which `end` judges.
     fn waits(bytes: usize, mut end: impl FnMut(&mut Linger, Instant)) -> usize {
         let start = Instant::now();
-        let (mut linger, mut waits) = (Linger::new(HIGH_RATE, start), 0);
+        let mut linger = Linger::new(HIGH_RATE, start);
+        let mut waits = 0;
         for now in (0..10_000).map(|step| start + step * MS) {
             if linger.is_on(now) {
                 waits += 1;

@@ -144,7 +144,8 @@ impl Dictionary {
         value: &'a [u8],
         bounds: &mut Bounds<'a, T>,
     ) -> Option<u32> {
-        let (key, plain) = (Key::of(value), &self.plain);
+        let key = Key::of(value);
+        let plain = &self.plain;
         let hash = hash(&self.hasher, key, value);
         let is_whole = value.len() <= Key::MAX_WHOLE_BYTES;
         let mut candidates = self.entries.iter_hash_mut(hash);
