@@ -11,7 +11,7 @@ use broker_client::protocol::record::RecordBatch;
 use futures::future::BoxFuture;
 
 use crate::groups::GroupOffsets;
-use crate::target::{Followed, SourceEnd, SourceTopic, Standing, Target, TargetError};
+use crate::target::{CopyBatches, Followed, SourceEnd, SourceTopic, Standing, Target, TargetError};
 
 type TargetFuture<'a, T> = BoxFuture<'a, Result<T, TargetError>>;
 
@@ -48,6 +48,7 @@ pub(crate) trait AnyTarget: Send + Sync {
         partition: i32,
         offset: i64,
     ) -> TargetFuture<'a, Option<RecordBatch>>;
+    fn read_copy(&self, topic: &TopicName, partition: i32) -> CopyBatches;
     fn id_of_copy<'a>(&'a self, topic: &'a TopicName) -> TargetFuture<'a, Option<TopicId>>;
     fn move_group<'a>(
         &'a self,
@@ -135,6 +136,10 @@ impl<T: Target> AnyTarget for Arc<T> {
         offset: i64,
     ) -> TargetFuture<'a, Option<RecordBatch>> {
         Box::pin(T::batch_at(self, topic, partition, offset))
+    }
+
+    fn read_copy(&self, topic: &TopicName, partition: i32) -> CopyBatches {
+        T::read_copy(self, topic, partition)
     }
 
     fn id_of_copy<'a>(&'a self, topic: &'a TopicName) -> TargetFuture<'a, Option<TopicId>> {

@@ -64,6 +64,11 @@ pub(crate) enum PartitionError {
          truncated; {COPY_AGAIN}"
     )]
     Recreated { offset: i64 },
+    #[error(
+        "the copy still has keys that were deleted at the source, at least {keys}: compaction has removed their \
+         tombstones before they were copied; {COPY_AGAIN}"
+    )]
+    MissedTombstones { keys: usize },
     #[error("the batch at offset {offset} has {size} bytes, above the mirror's limit of {largest}")]
     TooLarge {
         offset: i64,
@@ -106,6 +111,7 @@ impl PartitionError {
             Self::Overtaken { .. }
             | Self::OtherLog { .. }
             | Self::Recreated { .. }
+            | Self::MissedTombstones { .. }
             | Self::TooLarge { .. }
             | Self::Batch(_) => false,
         }

@@ -29,11 +29,13 @@ use crate::deliver::{Delivery, DeliveryResult, deliver};
 use crate::dyn_target::AnyTarget;
 use crate::error::PartitionError;
 use crate::fetch_size::FetchPacing;
+use crate::key_comparison::{Comparisons, KeyComparison};
 use crate::mailbox::Mailbox;
 use crate::partition::{FetchedData, MirroredPartition, ReleaseReason};
 use crate::rate_limit::RateLimit;
 use crate::recreation;
 use crate::status::{Board, State};
+use crate::tombstones::TombstoneWatch;
 
 /// The time that a leader may delay an empty response.
 const MAX_WAIT: Duration = Duration::from_millis(500);
@@ -59,6 +61,7 @@ pub(crate) struct MirrorContext {
     /// The start position of new copies.
     pub(crate) start: Start,
     pub(crate) rate_limit: RateLimit,
+    pub(crate) comparisons: Comparisons,
 }
 
 impl MirrorContext {
@@ -288,6 +291,8 @@ impl SourceFetcher {
             }
             Err(failed) => failed,
         };
+        // The lost batches may have held new tombstones.
+        copy.tombstones = TombstoneWatch::default();
         let is_known = failed.now.is_some();
         if let Some(now) = failed.now {
             // An empty copy keeps its intended start offset.
@@ -348,7 +353,7 @@ impl SourceFetcher {
 
 /// Returns the delivery for a partition's answer, if any.
 async fn take(
-    context: &MirrorContext,
+    context: &Arc<MirrorContext>,
     slot: &mut Slot<MirroredPartition>,
     answer: Answer,
 ) -> Option<Delivery> {
@@ -391,6 +396,11 @@ async fn take(
             None
         }
         FetchedData::MoreRoom => None,
+        FetchedData::Holes => {
+            let comparison = KeyComparison::new(context, copy);
+            copy.tombstones.compare(comparison.run());
+            None
+        }
         FetchedData::Wrong(wrong) => {
             halt(slot, &wrong);
             return None;

@@ -23,6 +23,8 @@
 //!   would lose or duplicate records stops with a reason; the others continue.
 //! - `checksum`: compares the two sides by a checksum where their leader epochs are unrelated.
 //! - `recreation`: notices a recreated topic at a source that is asked by name instead of by topic id.
+//! - `tombstones`: writes the tombstones again that compaction has removed before they were copied
+//!   (`key_comparison`: finds their keys).
 //! - `cycles`: prevents copying a topic back to its origin.
 //! - `freshness`: tells the target up to which time its copies are complete.
 //! - `follow`: begins a topic at the target, where `retention` keeps a standby from shortening a copy's retention.
@@ -47,6 +49,7 @@ mod fetcher_manager;
 mod follow;
 mod freshness;
 mod groups;
+mod key_comparison;
 mod lag;
 mod mailbox;
 mod mirror;
@@ -63,6 +66,7 @@ mod status;
 mod target;
 #[cfg(test)]
 mod tests;
+mod tombstones;
 mod topic;
 mod verify;
 
@@ -86,5 +90,7 @@ pub use settings::is_clusters_own;
 #[doc(hidden)]
 pub use status::CopyNotes;
 pub use status::{Board, PartitionStatus, State};
+#[doc(hidden)]
+pub use target::{CopyBatches, read_log};
 pub use target::{Followed, SourceEnd, SourceTopic, Standing, Target, TargetError};
 pub use verify::{Compared, Difference, PartitionReport, Side, VerifyError, What, verify};

@@ -25,6 +25,7 @@ use crate::error::{Error, PartitionError};
 use crate::fetcher::{MirrorContext, RETRY_BACKOFF};
 use crate::fetcher_manager::FetcherManager;
 use crate::follow::FollowRequest;
+use crate::key_comparison::Comparisons;
 use crate::mailbox::Mailbox;
 use crate::orphans::OrphanWatch;
 use crate::partition::ReleaseReason;
@@ -172,6 +173,7 @@ impl ControlLoop {
             follow_log_start: config.follow_log_start,
             start: config.start,
             rate_limit: RateLimit::new(config.max_bytes_per_second),
+            comparisons: Comparisons::default(),
         });
         Ok(Self {
             fetchers: FetcherManager::new(&context),

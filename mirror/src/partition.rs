@@ -1,9 +1,9 @@
 //! One partition's copy: its position, and the handling of fetch responses.
 
-use broker_client::FetchedPartition;
 use broker_client::protocol::ids::{TopicId, TopicName};
 use broker_client::protocol::messages::fetch::FetchPartition;
 use broker_client::protocol::record::{self, RecordBatch};
+use broker_client::{AbortedTransactions, FetchedPartition};
 use broker_follow::{Key, Sink};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -12,6 +12,7 @@ use tracing::info;
 use crate::dyn_target::TargetPartition;
 use crate::error::PartitionError;
 use crate::status::{State, StatusHandle};
+use crate::tombstones::TombstoneWatch;
 
 /// The least fetch size per partition.
 pub(crate) const FETCH_BYTES: usize = 1 << 20;
@@ -41,6 +42,7 @@ pub(crate) struct MirroredPartition {
     pub(crate) answered_at: Instant,
     /// True while a source that is asked by name is [known](crate::recreation) to have the log that was copied.
     pub(crate) is_confirmed: bool,
+    pub(crate) tombstones: TombstoneWatch,
     /// Set when the copy must leave this fetcher.
     pub(crate) leaves: Option<ReleaseReason>,
     /// Cancelled when the mirror recalls the partition from its fetcher.
@@ -71,6 +73,8 @@ pub(crate) enum FetchedData {
     Nothing,
     /// The next batch exceeds the fetch size, which has been raised.
     MoreRoom,
+    /// The next batch has holes, which may have held tombstones that the copy needs.
+    Holes,
     /// A problem that refetching cannot fix.
     Wrong(PartitionError),
 }
@@ -81,7 +85,7 @@ impl Sink for MirroredPartition {
     }
 
     fn wanted(&self) -> Option<FetchPartition> {
-        (!self.is_leaving()).then(|| FetchPartition {
+        (!self.is_leaving() && !self.tombstones.is_comparing()).then(|| FetchPartition {
             partition: self.partition,
             current_leader_epoch: self.leader_epoch.unwrap_or(-1),
             fetch_offset: self.position,
@@ -113,46 +117,76 @@ impl MirroredPartition {
             let (topic, partition) = (&self.topic, self.partition);
             info!(%topic, partition, "converting pre-0.11 Kafka messages to record batches");
         }
+        if let Err(error) = self.tombstones.collect() {
+            return FetchedData::Wrong(error);
+        }
+
         let mut taken = Vec::new();
-        let mut position = self.position;
-        let mut wrong = None;
         let mut aborted = fetched.aborted.clone();
-        // After records are deleted, a log may start inside its first batch, and then so does the copy.
-        let mut begins_inside = self.written_epoch.is_none() || self.skips;
+        let mut halt = None;
         for batch in &mut batches {
-            let checked = match batch {
-                Ok(batch) => check(&batch, position, begins_inside).map(|()| batch),
-                Err(error) => Err(no_batch(position, &error)),
-            };
-            let checked = checked.and_then(|batch| {
-                // An aborted batch becomes an empty one, so that the position advances over it.
-                let committed = aborted.committed(batch);
-                committed.map_err(|error| no_batch(position, &error))
-            });
-            match checked {
-                Ok(batch) if batch.header().next_offset() <= position => {}
-                Ok(batch) => {
-                    position = batch.header().next_offset();
-                    begins_inside = false;
-                    taken.push(batch);
-                }
-                Err(reason) => {
-                    wrong = Some(reason);
-                    break;
-                }
+            halt = self.take_batch(batch, &mut aborted, &mut taken).err();
+            if halt.is_some() {
+                break;
             }
         }
+
+        let position = taken.last().map(|last| last.header().next_offset());
+        if self.written_epoch.is_none() || position.unwrap_or(self.position) >= fetched.readable_end
+        {
+            self.tombstones.note_complete();
+        }
         if let Some(last) = taken.last() {
-            self.position = position;
+            self.position = last.header().next_offset();
+            self.tombstones.note_advance();
             self.written_epoch = Some(last.header().partition_leader_epoch);
             self.fetch_bytes = FETCH_BYTES;
             return FetchedData::Batches(taken);
         }
-        match wrong {
-            Some(reason) => FetchedData::Wrong(PartitionError::Batch(reason)),
+        match halt {
+            Some(halt) => halt,
             None if batches.is_partial_tail() => self.grow(batches.partial_size(), largest),
             None => FetchedData::Nothing,
         }
+    }
+
+    /// Adds a batch to the ones `taken` from a response, or returns the reason that the copy cannot pass it.
+    fn take_batch(
+        &mut self,
+        batch: record::Result<RecordBatch>,
+        aborted: &mut AbortedTransactions,
+        taken: &mut Vec<RecordBatch>,
+    ) -> Result<(), FetchedData> {
+        let last = taken.last().map(|last| last.header().next_offset());
+        let position = last.unwrap_or(self.position);
+        let wrong = |reason| FetchedData::Wrong(PartitionError::Batch(reason));
+        let malformed = |error| wrong(no_batch(position, &error));
+
+        // After records are deleted, a log may start inside its first batch, and then so does the copy.
+        let batch = batch.map_err(malformed)?;
+        let is_empty = self.written_epoch.is_none();
+        let begins_inside = last.is_none() && (is_empty || self.skips);
+        check(&batch, position, begins_inside).map_err(wrong)?;
+
+        let is_new = batch.header().next_offset() > position;
+        if is_new
+            && !is_empty
+            && !self
+                .tombstones
+                .admits(position, &batch)
+                .map_err(malformed)?
+        {
+            return Err(FetchedData::Holes);
+        }
+
+        // An aborted batch becomes an empty one, so that the position advances over it.
+        let batch = aborted.committed(batch).map_err(malformed)?;
+        if is_new {
+            self.tombstones
+                .fill(position, batch, taken)
+                .map_err(malformed)?;
+        }
+        Ok(())
     }
 
     /// Raises the fetch size for a batch that did not fit.
@@ -190,7 +224,6 @@ fn check(batch: &RecordBatch, position: i64, begins_inside: bool) -> Result<(), 
 
 #[cfg(test)]
 mod tests {
-    use broker_client::AbortedTransactions;
     use broker_client::protocol::record::{BatchBuilder, Compression};
     use bytes::Bytes;
     use uuid::Uuid;
@@ -215,6 +248,7 @@ mod tests {
             logged_legacy: false,
             answered_at: Instant::now(),
             is_confirmed: false,
+            tombstones: TombstoneWatch::default(),
             leaves: None,
             recalled: CancellationToken::new(),
             generation: 1,

@@ -30,6 +30,7 @@ use crate::fetcher::MirrorContext;
 use crate::partition::{FETCH_BYTES, MirroredPartition};
 use crate::recreation::continues_restored;
 use crate::target::Standing;
+use crate::tombstones::TombstoneWatch;
 use crate::topic::Leader;
 
 /// A partition to be looked up.
@@ -183,6 +184,7 @@ fn copy(
         logged_legacy: false,
         answered_at: Instant::now(),
         is_confirmed: false,
+        tombstones: TombstoneWatch::default(),
         leaves: None,
         recalled: CancellationToken::new(),
         generation: wanted.generation,

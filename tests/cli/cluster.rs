@@ -18,6 +18,7 @@ mod registries;
 mod retention;
 mod standby;
 mod synced_groups;
+mod tombstones;
 mod year;
 
 use std::io::Write as _;

@@ -321,6 +321,40 @@ impl MirrorTarget {
         self.run(move || Ok(read())).await
     }
 
+    /// Returns about a megabyte of a copy's batches, from this offset or the log's start on; none at its end.
+    ///
+    /// # Errors
+    /// The partition is gone, or its log cannot be read.
+    #[doc(hidden)]
+    pub async fn batches_from(
+        &self,
+        topic: &TopicName,
+        partition: i32,
+        offset: i64,
+    ) -> Result<Vec<RecordBatch>, MirrorError> {
+        let name = format!("{topic}-{partition}");
+        let Ok(partition) = self.mirrors.topics.partition(topic.as_str(), partition) else {
+            return Err(MirrorError::Gone { partition: name });
+        };
+
+        let read = move || {
+            let reader = partition.reader();
+            let limits = ReadLimits {
+                max_bytes: 1 << 20,
+                min_one_batch: true,
+                up_to_offset: i64::MAX,
+            };
+            let bytes = reader.read(offset.max(reader.offsets().log_start), limits);
+            let bytes = bytes.map_err(|error| failed(&partition, &error.into()))?;
+            let parsed = batches(bytes).collect::<Result<_, _>>();
+            parsed.map_err(|error| MirrorError::NoBatches {
+                partition: name,
+                message: error.to_string(),
+            })
+        };
+        self.run(read).await
+    }
+
     /// Appends whole batches at their own offsets and returns the new log end. Atomic, except across a large
     /// offset jump: see [`Self::look`].
     ///

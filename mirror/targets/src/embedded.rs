@@ -4,6 +4,7 @@ use broker_client::protocol::ids::{TopicId, TopicName};
 use broker_client::protocol::record::RecordBatch;
 use broker_client::{CommittedOffset, TopicSetting};
 use broker_server::{GroupPosition, MirrorError, MirrorTarget, MirroredAt, MirroredPartition};
+use futures::{StreamExt as _, TryStreamExt as _, stream};
 use mirror::{Followed, GroupOffsets, SourceEnd, SourceTopic, Standing, Target, TargetError};
 
 /// The broker in this process.
@@ -84,6 +85,23 @@ impl Target for Embedded {
             .batch_at(topic, partition, offset)
             .await
             .map_err(refused)
+    }
+
+    fn read_copy(&self, topic: &TopicName, partition: i32) -> mirror::CopyBatches {
+        let target = self.0.clone();
+        let topic = topic.clone();
+        let reads = stream::try_unfold(0, move |offset| {
+            let target = target.clone();
+            let topic = topic.clone();
+            async move {
+                let batches = target.batches_from(&topic, partition, offset).await;
+                let batches =
+                    batches.map_err(|error| TargetError::Unavailable(error.to_string()))?;
+                let next = batches.last().map(|last| last.header().next_offset());
+                Ok::<_, TargetError>(next.map(|next| (stream::iter(batches).map(Ok), next)))
+            }
+        });
+        reads.try_flatten().boxed()
     }
 
     async fn note_source_ends(

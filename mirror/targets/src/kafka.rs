@@ -442,6 +442,13 @@ impl Target for Kafka {
         Ok(is_configured.then_some(settings))
     }
 
+    fn read_copy(&self, topic: &TopicName, partition: i32) -> mirror::CopyBatches {
+        match self.name_of_copy(topic) {
+            Ok(name) => mirror::read_log(self.inner.client.clone(), name, partition),
+            Err(error) => Box::pin(futures::stream::iter([Err(error)])),
+        }
+    }
+
     async fn has_foreign_records(&self, at: &KafkaPartition) -> Result<bool, TargetError> {
         at.0.has_foreign_records().await
     }

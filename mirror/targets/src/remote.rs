@@ -341,6 +341,10 @@ impl Target for Remote {
             .map_err(|error| unavailable(&error))
     }
 
+    fn read_copy(&self, topic: &TopicName, partition: i32) -> mirror::CopyBatches {
+        mirror::read_log(self.inner.client.clone(), topic.clone(), partition)
+    }
+
     async fn note_source_ends(
         &self,
         topic: &TopicName,

@@ -152,6 +152,13 @@ impl<T: Target> Target for Renaming<T> {
             .await
     }
 
+    fn read_copy(&self, topic: &TopicName, partition: i32) -> mirror::CopyBatches {
+        match self.name(topic) {
+            Ok(name) => self.target.read_copy(&name, partition),
+            Err(error) => Box::pin(futures::stream::iter([Err(error)])),
+        }
+    }
+
     async fn settings_of_copy(
         &self,
         topic: &TopicName,

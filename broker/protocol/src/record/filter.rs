@@ -1,4 +1,4 @@
-//! Batch filtering for compaction: keeps some records, or only the batch's offset range.
+//! Batch filtering for compaction: keeps some records, or only the batch's offset range, or puts tombstones back.
 //!
 //! The base offset, last offset delta, producer, epoch and sequence are preserved, so offsets and idempotent
 //! sequences do not change. A delete horizon (KIP-534), the time until which tombstones are kept, replaces
@@ -10,7 +10,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 use super::batch::checksum;
 use super::codec::compress;
 use super::header::{COMPRESSION_MASK, DELETE_HORIZON, LENGTH_OVERHEAD};
-use super::{BatchHeader, Compression, Error, Record, Records, Result, TimestampType};
+use super::{BatchHeader, Compression, Error, Headers, Record, Records, Result, TimestampType};
 use crate::primitives::{put_varint, put_varlong};
 
 /// Rebuilds a batch in its original codec, with the records whose entry in `keep` is true. Records beyond the
@@ -56,6 +56,60 @@ pub fn retain_records(
         ..header.clone()
     };
     assemble(&header, compression, &kept)
+}
+
+/// Rebuilds a batch with a tombstone at each offset that has no record, for as long as `keys` lasts.
+///
+/// The tombstones get the batch's newest timestamp. The batch loses its delete horizon, which may have passed.
+///
+/// # Errors
+/// See [`retain_records`].
+#[doc(hidden)]
+pub fn fill_with_tombstones(
+    header: &BatchHeader,
+    records: &Records,
+    keys: &mut impl Iterator<Item = Bytes>,
+) -> Result<Bytes> {
+    let base_timestamp = header.max_timestamp;
+    let mut filled = BytesMut::with_capacity(records.size_in_bytes());
+    let mut body = BytesMut::new();
+    let mut count = 0;
+    let mut put = |record: &Record<'_>| {
+        count += 1;
+        put_record(
+            &mut filled,
+            &mut body,
+            record,
+            header.base_offset,
+            base_timestamp,
+        )
+    };
+
+    // The final `None` stands for the end of the batch, before which offsets may be unused too.
+    let mut unused = header.base_offset;
+    for record in records.iter().map(Some).chain([None]) {
+        let record = record.transpose()?;
+        let end = record.map_or_else(|| header.next_offset(), |record| record.offset);
+        for (offset, key) in (unused..end).zip(&mut *keys) {
+            put(&Record {
+                offset,
+                timestamp: base_timestamp,
+                key: Some(&key),
+                value: None,
+                headers: Headers::default(),
+            })?;
+        }
+        record.iter().try_for_each(&mut put)?;
+        unused = end.saturating_add(1);
+    }
+
+    let header = BatchHeader {
+        attributes: header.attributes & !DELETE_HORIZON,
+        base_timestamp,
+        records_count: count,
+        ..header.clone()
+    };
+    assemble(&header, header.compression()?, &filled)
 }
 
 /// The batch's header as a batch without records.

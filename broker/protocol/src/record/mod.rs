@@ -36,7 +36,7 @@ pub use builder::{BatchBuilder, EncodedHeaders};
 pub use codec::{Compression, UnknownCompression};
 pub use content_hash::ContentHash;
 pub use control::{ControlRecord, ControlType, control_batch};
-pub use filter::{retain_records, without_records};
+pub use filter::{fill_with_tombstones, retain_records, without_records};
 pub use fingerprint::{InvalidFingerprint, RecordFingerprint};
 pub use header::{BatchHeader, TimestampType};
 pub use records::{Headers, HeadersIter, Record, Records, RecordsIter};

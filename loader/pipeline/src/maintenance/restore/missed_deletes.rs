@@ -3,13 +3,14 @@
 //! Compaction keeps the last record of every key that is not deleted. So a key that has a value in the backup, and no record
 //! in the log, was deleted. The backup notes the offset of that value, where a restore then writes a tombstone.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher as _, RandomState};
 use std::ops::Range;
 
 use broker_client::description::TopicDescription;
 use broker_client::protocol::record::{Compression, Record, RecordBatch};
 use broker_client::{BatchKind, Client, FetchOptions, IsolationLevel};
+use broker_common::key_shares::KeyShares;
 use futures::TryStreamExt as _;
 use futures::future::BoxFuture;
 use loader_dataset::layout::RunNumber;
@@ -25,6 +26,9 @@ use crate::source::snapshot::readable_settings;
 /// The memory that a key takes in a hash table, which may be half empty.
 const BYTES_PER_KEY: u64 = 64;
 const ISOLATION: IsolationLevel = IsolationLevel::ReadCommitted;
+
+/// The partition and offset of each key's last value.
+type LiveKeys = KeyShares<(i32, i64)>;
 
 impl OpenDataset {
     /// Notes the deletes that a backup has missed, after a load that began at `load_ms`. It compares the keys only if the log
@@ -148,7 +152,7 @@ impl OpenDataset {
         let mut deleted = BTreeMap::<_, BTreeSet<_>>::new();
         loop {
             comparison.run(&mut keys).await?;
-            for (_, (partition, offset)) in keys.places.drain() {
+            for (partition, offset) in keys.drain() {
                 deleted.entry(partition).or_default().insert(offset);
             }
             if !keys.next_share() {
@@ -178,7 +182,7 @@ impl KeyComparison<'_> {
                 for batch in batches {
                     self.each_key(partition, batch, |key, record| match record.value {
                         Some(_) => keys.insert(key, (partition, record.offset)),
-                        None => keys.remove(key),
+                        None => _ = keys.remove(key),
                     })?;
                 }
             }
@@ -219,7 +223,7 @@ impl KeyComparison<'_> {
         let mut fetch = self.client.fetch_range(name, partition, offsets, options);
         while let Some(fetched) = fetch.next().await? {
             if fetched.kind == BatchKind::Data {
-                self.each_key(partition, &fetched.batch, |key, _| keys.remove(key))?;
+                self.each_key(partition, &fetched.batch, |key, _| _ = keys.remove(key))?;
             }
         }
         Ok(())
@@ -240,71 +244,5 @@ impl KeyComparison<'_> {
             }
         }
         Ok(())
-    }
-}
-
-/// The partition and offset of each key's last value. If the keys exceed the memory, it takes one share of them at a time.
-#[derive(Debug)]
-struct LiveKeys {
-    places: HashMap<u64, (i32, i64)>,
-    max_keys: usize,
-    share: Range<u128>,
-}
-
-impl LiveKeys {
-    const END: u128 = 1 << u64::BITS;
-
-    fn new(max_keys: usize) -> Self {
-        Self {
-            places: HashMap::new(),
-            max_keys: max_keys.max(1),
-            share: 0..Self::END,
-        }
-    }
-
-    fn insert(&mut self, key: u64, place: (i32, i64)) {
-        if self.share.contains(&key.into()) {
-            self.places.insert(key, place);
-        }
-        while self.places.len() > self.max_keys {
-            self.share.end = self.share.start.midpoint(self.share.end);
-            self.places
-                .retain(|key, _| self.share.contains(&(*key).into()));
-        }
-    }
-
-    fn remove(&mut self, key: u64) {
-        self.places.remove(&key);
-    }
-
-    /// Moves on to the next share of the same size. Returns false after the last.
-    fn next_share(&mut self) -> bool {
-        let Range { start, end } = self.share;
-        self.share = end..(end + (end - start)).min(Self::END);
-        !self.share.is_empty()
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn keys_beyond_the_memory_are_each_in_one_share() {
-        let hasher = RandomState::new();
-        let mut keys = LiveKeys::new(100);
-        let mut found = Vec::new();
-        loop {
-            for offset in 0..1_000 {
-                keys.insert(hasher.hash_one(offset), (0, offset));
-                assert!(keys.places.len() <= 100);
-            }
-            found.extend(keys.places.drain().map(|(_, (_, offset))| offset));
-            if !keys.next_share() {
-                break;
-            }
-        }
-        found.sort_unstable();
-        assert_eq!(found, Vec::from_iter(0..1_000));
     }
 }
