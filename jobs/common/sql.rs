@@ -64,6 +64,9 @@ pub struct Sql {
     /// In CSV, leave text as it is even if a spreadsheet would run it as a formula.
     #[arg(long, requires = "output")]
     pub exact: bool,
+    /// In JSON, print bytes in base64, as `produce --schema` reads them.
+    #[arg(long, conflicts_with = "into")]
+    pub base64: bool,
     /// Exit with 76 if the answer is incomplete, as the warnings say.
     #[arg(long)]
     pub strict: bool,

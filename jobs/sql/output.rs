@@ -18,9 +18,16 @@ use crate::text::{Csv, Table};
 /// The size at which a row group is written.
 const ROW_GROUP_BYTES: usize = 64 << 20;
 
+/// The flags that change how values are written.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Style {
+    pub(crate) is_exact: bool,
+    pub(crate) has_base64: bool,
+}
+
 pub(crate) enum Encoder {
     Table(Table),
-    Json,
+    Json { has_base64: bool },
     Csv(Csv),
     Arrow(Box<StreamWriter<Vec<u8>>>),
     Parquet(Box<ArrowWriter<Vec<u8>>>),
@@ -30,13 +37,13 @@ impl Encoder {
     pub(crate) fn new(
         format: OutputFormat,
         schema: &SchemaRef,
-        is_exact: bool,
+        style: Style,
         max_width: usize,
     ) -> Result<Self, ArrowError> {
         Ok(match format {
             OutputFormat::Table => Self::Table(Table::new(schema, max_width)),
             OutputFormat::Vertical => Self::Table(Table::new(schema, 0)),
-            OutputFormat::Csv => Self::Csv(Csv::new(schema, is_exact)),
+            OutputFormat::Csv => Self::Csv(Csv::new(schema, style.is_exact)),
             OutputFormat::Arrow => {
                 Self::Arrow(Box::new(StreamWriter::try_new(Vec::new(), schema)?))
             }
@@ -47,7 +54,9 @@ impl Encoder {
                     ArrowWriter::try_new(Vec::new(), Arc::clone(schema), Some(properties.build()))?;
                 Self::Parquet(Box::new(writer))
             }
-            _ => Self::Json,
+            _ => Self::Json {
+                has_base64: style.has_base64,
+            },
         })
     }
 
@@ -60,9 +69,9 @@ impl Encoder {
         match self {
             Self::Table(table) => table.encode(rows, is_urgent),
             Self::Csv(csv) => csv.encode(rows),
-            Self::Json => {
+            Self::Json { has_base64 } => {
                 let mut lines = Vec::new();
-                json::for_each(&StructArray::from(rows.clone()), |row| {
+                json::for_each_with(&StructArray::from(rows.clone()), *has_base64, |row| {
                     lines.extend_from_slice(row);
                     lines.push(b'\n');
                 })?;
@@ -84,7 +93,7 @@ impl Encoder {
         match self {
             Self::Table(mut table) => Ok(table.flush()),
             Self::Csv(mut csv) => Ok(csv.flush()),
-            Self::Json => Ok(Vec::new()),
+            Self::Json { .. } => Ok(Vec::new()),
             Self::Arrow(writer) => writer.into_inner(),
             Self::Parquet(writer) => Ok(writer.into_inner()?),
         }

@@ -11,7 +11,7 @@ use loader_sql::{Engine, Settings};
 use logferry_common::sql::OutputFormat;
 
 use crate::failures::{failure, incomplete, unwritable};
-use crate::output::Encoder;
+use crate::output::{Encoder, Style};
 
 fn format_of(file: &Path) -> Result<OutputFormat, Failure> {
     let extension = file
@@ -39,7 +39,7 @@ pub(crate) async fn save(
     mut settings: Settings,
     statement: &str,
     file: &Path,
-    is_exact: bool,
+    style: Style,
     is_refused: impl FnOnce() -> bool,
 ) -> Result<usize, Failure> {
     let format = format_of(file)?;
@@ -58,7 +58,7 @@ pub(crate) async fn save(
     let engine = Engine::new(settings).map_err(failure)?;
     let mut answer = engine.query(statement).await.map_err(failure)?;
     let mut encoder =
-        Encoder::new(format, answer.schema(), is_exact, usize::MAX).map_err(unwritable)?;
+        Encoder::new(format, answer.schema(), style, usize::MAX).map_err(unwritable)?;
 
     let mut count = 0;
     while let Some(rows) = answer.try_next().await.map_err(failure)? {

@@ -19,7 +19,7 @@ use tokio::net::unix::pipe;
 use tokio::signal::unix::{SignalKind, signal};
 
 use crate::failures::{failure, incomplete, unwritable};
-use crate::output::{Encoder, TruncationGuard};
+use crate::output::{Encoder, Style, TruncationGuard};
 use crate::progress::Progress;
 use crate::running::RunningStatement;
 use crate::{saving, settings};
@@ -146,10 +146,10 @@ impl Session {
         let progress = Arc::clone(&self.progress);
         let is_strict = self.arguments.strict;
         let is_refused = move || is_strict && progress.take_incomplete();
-        let is_exact = self.arguments.exact;
+        let style = self.style();
         let mut interrupt = signal(SignalKind::interrupt())?;
         let mut saving = RunningStatement::start(async move {
-            let count = saving::save(settings, &statement, &file, is_exact, is_refused).await?;
+            let count = saving::save(settings, &statement, &file, style, is_refused).await?;
             logferry_common::stderr::line(&format!(
                 "{} saved in {}",
                 counted(count, "row"),
@@ -168,6 +168,13 @@ impl Session {
         // The warnings have said so, and they must not count against the next statement.
         self.progress.take_incomplete();
         ended
+    }
+
+    const fn style(&self) -> Style {
+        Style {
+            is_exact: self.arguments.exact,
+            has_base64: self.arguments.base64,
+        }
     }
 
     fn has_prompt(&self) -> bool {
@@ -252,19 +259,25 @@ impl Session {
             .filter(|_| self.arguments.output.is_none())
             .map_or(usize::MAX, |(_, width)| width.into());
         let (max_rows, mut count) = (screen.map_or(usize::MAX, |_| self.arguments.max_rows), 0);
-        let mut encoder = Encoder::new(
-            self.format,
-            answer.schema(),
-            self.arguments.exact,
-            max_width,
-        )
-        .map_err(unwritable)?;
+        let mut encoder = Encoder::new(self.format, answer.schema(), self.style(), max_width)
+            .map_err(unwritable)?;
         // A signal is the usual end of an endless stream, which must then stay readable.
         let has_end = self.follow.as_ref().is_none_or(|follow| follow.once);
         let mut guard = TruncationGuard::new(self.format == OutputFormat::Arrow && has_end);
+        let mut may_be_misread = self.format == OutputFormat::Json
+            && !self.arguments.base64
+            && !io::stdout().is_terminal();
         while count <= max_rows
             && let Some(rows) = answer.try_next().await.map_err(failure)?
         {
+            if may_be_misread && let Some(column) = answer.base64_lookalike(&rows) {
+                may_be_misread = false;
+                self.progress.warn(&format!(
+                    "the bytes in `{column}` are printed as text, which `produce --schema` would mistake for base64; \
+                     add --base64 for that, or select `::text` if they are text"
+                ));
+            }
+
             let shown = rows.slice(0, rows.num_rows().min(max_rows - count));
             count += rows.num_rows();
             let bytes = encoder

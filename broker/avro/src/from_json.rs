@@ -182,6 +182,9 @@ impl<'a> Encoder<'a> {
                 .1
                 .sort_by_key(|(_, id, _)| rounds(*id));
         }
+        if !is_optional && !self.in_default {
+            tries.extend(self.branch_of_row(branches, json));
+        }
         let start = out.len();
         let mut first = None;
         for (number, id, json) in tries {
@@ -195,6 +198,27 @@ impl<'a> Encoder<'a> {
         Err(first
             .filter(|_| is_optional)
             .unwrap_or_else(|| Misfit::new("fits no branch of its union")))
+    }
+
+    /// Reads a union as a table's row has it: with a member for each branch, of which all but one are null.
+    fn branch_of_row<'j>(
+        &self,
+        branches: &[TypeId],
+        json: &'j str,
+    ) -> Option<(usize, TypeId, &'j str)> {
+        let members = members(json)?.ok()?;
+        let branch_of = |label: &str| {
+            let mut numbered = branches.iter().copied().enumerate();
+            numbered.find(|(_, id)| self.schema.get(*id).kind.label() == label)
+        };
+        if members.len() < 2 || members.iter().any(|(label, _)| branch_of(label).is_none()) {
+            return None;
+        }
+
+        let mut present = members.iter().filter(|(_, value)| *value != "null");
+        let (label, value) = present.next().filter(|_| present.next().is_none())?;
+        let (number, id) = branch_of(label)?;
+        Some((number, id, value))
     }
 
     fn record(

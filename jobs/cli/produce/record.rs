@@ -132,10 +132,16 @@ impl Produce {
 
 fn encode(encoder: &Encoder, line: &[u8]) -> Result<Bytes, BadLine> {
     let misfit = |why: String| {
-        BadLine::new(
-            format!("does not fit the schema: {why}"),
-            "correct the line or the schema",
-        )
+        let may_be_bytes = ["bytes", "fixed", "base64"]
+            .iter()
+            .any(|word| why.contains(word));
+        let remedy = match may_be_bytes {
+            true => {
+                "correct the line or the schema; bytes must be in base64, which `sql` prints with --base64"
+            }
+            false => "correct the line or the schema",
+        };
+        BadLine::new(format!("does not fit the schema: {why}"), remedy)
     };
     let text = str::from_utf8(line).map_err(|_| misfit("it is not UTF-8".to_owned()))?;
 

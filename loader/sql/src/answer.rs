@@ -10,14 +10,17 @@ use datafusion::arrow::datatypes::SchemaRef;
 use futures::{Stream, StreamExt as _};
 
 use crate::error::Error;
+use crate::json;
 use crate::observer::Omissions;
-use crate::table::Batches;
+use crate::table::{Batches, is_part_of_record};
 
 /// A stream of Arrow batches. Dropping it stops the statement, and gives the observer its last warnings.
 pub struct Answer {
     schema: SchemaRef,
     batches: Batches,
     omissions: Arc<Omissions>,
+    /// True if a table of the statement has fields of bytes.
+    has_byte_fields: bool,
 }
 
 impl Answer {
@@ -26,7 +29,26 @@ impl Answer {
             schema,
             batches,
             omissions: Arc::clone(omissions),
+            has_byte_fields: false,
         }
+    }
+
+    pub(crate) const fn with_byte_fields(mut self, has_byte_fields: bool) -> Self {
+        self.has_byte_fields = has_byte_fields;
+        self
+    }
+
+    /// Returns a column with a field's bytes that [`json::for_each`] prints as text, and that could be taken for base64.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn base64_lookalike<'a>(&self, rows: &'a RecordBatch) -> Option<&'a str> {
+        let mut columns = rows.schema_ref().fields().iter().zip(rows.columns());
+        let (field, _) = columns.find(|(field, values)| {
+            self.has_byte_fields
+                && !is_part_of_record(field.name())
+                && json::has_base64_lookalike(values)
+        })?;
+        Some(field.name())
     }
 
     /// The columns of every batch.

@@ -155,7 +155,8 @@ impl Engine {
                     LogicalPlan::Explain(_) | LogicalPlan::Analyze(_) => {
                         explain(&batches.try_collect::<Vec<_>>().await?, &catalog)
                     }
-                    _ => Ok(Answer::new(schema, batches, &catalog.omissions)),
+                    _ => Ok(Answer::new(schema, batches, &catalog.omissions)
+                        .with_byte_fields(tables.iter().any(Table::has_byte_fields))),
                 };
             }
             drop(started);

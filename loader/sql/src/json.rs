@@ -6,7 +6,9 @@
 use std::io::Write as _;
 use std::sync::Arc;
 
-use datafusion::arrow::array::{Array, AsArray as _, BinaryArray, Float64Array};
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use datafusion::arrow::array::{Array, AsArray as _, BinaryArray, Float64Array, make_array};
 use datafusion::arrow::compute::{CastOptions, cast, cast_with_options};
 use datafusion::arrow::datatypes::{DataType, Field, FieldRef, Float64Type};
 use datafusion::arrow::error::ArrowError;
@@ -23,7 +25,11 @@ pub(crate) const JSON_MARK: (&str, &str) = ("logferry:type", "json");
 /// Returns each value as a record would have it: without null members, and with whole numbers as integers.
 pub(crate) fn as_in_records(values: &dyn Array) -> Result<Vec<Option<String>>, ArrowError> {
     let mut texts = Vec::with_capacity(values.len());
-    encode(values, false, |text| {
+    let encoders = LosslessEncoders {
+        shows_types: false,
+        has_base64: false,
+    };
+    encode(values, encoders, |text| {
         texts.push((text != b"null").then(|| String::from_utf8_lossy(text).into_owned()));
     })?;
     Ok(texts)
@@ -34,18 +40,55 @@ pub(crate) fn as_in_records(values: &dyn Array) -> Result<Vec<Option<String>>, A
 /// # Errors
 /// JSON cannot express the type, or a time is out of range.
 pub fn for_each(values: &dyn Array, visit: impl FnMut(&[u8])) -> Result<(), ArrowError> {
-    encode(values, true, visit)
+    for_each_with(values, false, visit)
+}
+
+/// Like [`for_each`]. With `has_base64`, bytes are in base64, as the JSON forms of Avro and Protobuf have them.
+#[doc(hidden)]
+pub fn for_each_with(
+    values: &dyn Array,
+    has_base64: bool,
+    visit: impl FnMut(&[u8]),
+) -> Result<(), ArrowError> {
+    let encoders = LosslessEncoders {
+        shows_types: true,
+        has_base64,
+    };
+    encode(values, encoders, visit)
+}
+
+/// Returns true if some bytes are printed as text that a reader of base64 would accept, and decode to other bytes.
+pub(crate) fn has_base64_lookalike(values: &dyn Array) -> bool {
+    // Protobuf's JSON takes both alphabets, with or without padding.
+    let is_lookalike = |bytes: &[u8]| {
+        let digits = bytes
+            .strip_suffix(b"==")
+            .or_else(|| bytes.strip_suffix(b"="));
+        let digits = digits.unwrap_or(bytes);
+        let is_digit = |byte: &u8| byte.is_ascii_alphanumeric() || b"+/-_".contains(byte);
+        !digits.is_empty() && digits.len() % 4 != 1 && digits.iter().all(is_digit)
+    };
+
+    if values.data_type().is_binary() {
+        let Ok(values) = cast(values, &DataType::Binary) else {
+            return false;
+        };
+        return values.as_binary::<i32>().iter().flatten().any(is_lookalike);
+    }
+    let data = values.to_data();
+    let mut children = data.child_data().iter().cloned().map(make_array);
+    children.any(|child| has_base64_lookalike(&child))
 }
 
 fn encode(
     values: &dyn Array,
-    shows_types: bool,
+    encoders: LosslessEncoders,
     mut visit: impl FnMut(&[u8]),
 ) -> Result<(), ArrowError> {
     let field = Arc::new(Field::new("", values.data_type().clone(), true));
     let options = EncoderOptions::default()
-        .with_explicit_nulls(shows_types)
-        .with_encoder_factory(Arc::new(LosslessEncoders { shows_types }));
+        .with_explicit_nulls(encoders.shows_types)
+        .with_encoder_factory(Arc::new(encoders));
     let mut encoder = make_encoder(&field, values, &options)?;
     let mut text = Vec::new();
     for row in 0..values.len() {
@@ -63,6 +106,7 @@ fn encode(
 #[derive(Debug)]
 struct LosslessEncoders {
     shows_types: bool,
+    has_base64: bool,
 }
 
 impl EncoderFactory for LosslessEncoders {
@@ -80,6 +124,9 @@ impl EncoderFactory for LosslessEncoders {
                     cast(array, &DataType::Binary)?.as_binary().clone(),
                 )))
             }
+            bytes if bytes.is_binary() && self.has_base64 => Box::new(Base64Encoder(
+                cast(array, &DataType::Binary)?.as_binary().clone(),
+            )),
             DataType::Binary | DataType::LargeBinary | DataType::BinaryView => Box::new(
                 BytesEncoder(cast(array, &DataType::Binary)?.as_binary().clone()),
             ),
@@ -122,6 +169,14 @@ impl Encoder for BytesEncoder {
             drop(write!(out, "{byte:02x}"));
         }
         out.extend_from_slice(b"\"}");
+    }
+}
+
+struct Base64Encoder(BinaryArray);
+
+impl Encoder for Base64Encoder {
+    fn encode(&mut self, row: usize, out: &mut Vec<u8>) {
+        drop(write!(out, "\"{}\"", STANDARD.encode(self.0.value(row))));
     }
 }
 

@@ -19,8 +19,10 @@ use crate::expressions::{self, NodeRule};
 
 /// The type in which sums are computed. It holds any 64-bit integer, and has 128 bits.
 const WIDE: DataType = DataType::Decimal128(20, 0);
+/// The digits of a decimal of which ten billion values still add up within 128 bits.
+const MAX_NARROW_DIGITS: u8 = 28;
 
-/// Checks `+`, `-`, `*` and `sum` of integers, and keeps their types.
+/// Checks `+`, `-`, `*` and `sum` of integers and `sum` of long decimals, and keeps their types.
 ///
 /// It must follow type coercion. Until then, a `case` or a `union` reports the type of its first branch.
 pub(crate) const OVERFLOW_CHECKS: NodeRule = NodeRule {
@@ -98,15 +100,19 @@ fn widen_sum(mut expression: Expr, input: &DFSchema) -> EngineResult<Transformed
         }
         _ => None,
     };
-    Ok(
-        match argument.filter(|value| integer_type(value, input).is_some()) {
-            Some(value) => {
-                *value = cast(value.clone(), WIDE);
-                Transformed::yes(expression)
-            }
-            None => Transformed::no(expression),
-        },
-    )
+    let Some(value) = argument else {
+        return Ok(Transformed::no(expression));
+    };
+
+    let wide = match value.get_type(input) {
+        Ok(found) if found.is_integer() => WIDE,
+        Ok(DataType::Decimal128(digits, scale)) if digits > MAX_NARROW_DIGITS => {
+            DataType::Decimal256(digits, scale)
+        }
+        _ => return Ok(Transformed::no(expression)),
+    };
+    *value = cast(value.clone(), wide);
+    Ok(Transformed::yes(expression))
 }
 
 /// An operator on two integers of the same type that fails if the result does not fit that type.

@@ -90,7 +90,25 @@ pub(crate) struct TableOptions {
     pub(crate) shows_tombstones: bool,
 }
 
+/// Returns true for the name of a column with a record's whole key, value or headers. A replay has them without the underscore.
+pub(crate) fn is_part_of_record(name: &str) -> bool {
+    matches!(name.trim_start_matches('_'), "key" | "value" | "headers")
+}
+
 impl Table {
+    /// Returns true if a field of the records has bytes, at any depth.
+    pub(crate) fn has_byte_fields(&self) -> bool {
+        let mut columns = self.schema.fields().iter();
+        columns.any(|column| {
+            let column = Schema::new([Arc::clone(column)]);
+            let fields = column.flattened_fields();
+            !fields
+                .first()
+                .is_some_and(|top| is_part_of_record(top.name()))
+                && fields.iter().any(|field| field.data_type().is_binary())
+        })
+    }
+
     /// Joins an archive and the tail that follows it.
     ///
     /// # Errors

@@ -63,6 +63,10 @@ fn each_type_is_printed_and_found_by_its_value() {
         );
     }
 
+    let in_capitals = format!("--key={}", UUID.to_uppercase());
+    let (found, _) = keys(&broker, &["--key-format=uuid", &in_capitals]);
+    assert_eq!(found, json!([UUID]));
+
     let (found, warning) = keys(&broker, &["--key=300"]);
     assert!(
         found == json!([]) && warning.contains("--key-format long"),

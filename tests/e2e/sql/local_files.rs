@@ -167,3 +167,17 @@ fn a_broken_file_is_refused_and_a_statement_opens_none() {
         &["no such table", "--table"],
     );
 }
+
+#[test]
+fn numbers_among_many_missing_values_are_not_text_in_silence() {
+    let file = Fixture::new();
+    let (_, warning) = printed(file.query(
+        "id,n\n1,NA\n2,NA\n3,NA\n4,9\n5,10\n",
+        &[],
+        "select max(n) from f",
+    ));
+    assert!(
+        warning.contains("column \"n\" is text, because line 2"),
+        "{warning}"
+    );
+}

@@ -14,6 +14,7 @@ mod postgres;
 mod prompt;
 mod queries;
 mod questions;
+mod reencoding;
 mod scripts;
 mod sources;
 mod spellings;

@@ -92,3 +92,16 @@ fn the_reader_of_arrow_fails_if_the_query_has_failed() {
         "ArrowInvalid",
     );
 }
+
+#[test]
+fn a_sum_of_long_decimals_fails_instead_of_wrapping_around() {
+    let broker = OurBroker::holding(&[1, 2, 3, 4].map(|n| json!({"n": n})));
+    let sum = |digits: &str, rest: &str| {
+        let statement = format!("select sum('{digits}'::decimal(38, 0)) {rest} from t limit 1");
+        sql(&broker.address, &[], &statement)
+    };
+    for rest in ["", "over ()"] {
+        assert_eq!(rows(sum("7", rest)), json!([[28]]));
+        fails(sum(&"9".repeat(38), rest), 65, &[]);
+    }
+}

@@ -8,6 +8,9 @@ use super::columns::{CellKind, is_formatted_number};
 use super::rows::{Lines, Row, RowReader};
 use super::{CsvError, CsvOptions, is_data, layout, other_width};
 
+/// The words with which R, pandas, Excel and databases write a missing value.
+const MISSING_MARKS: [&str; 8] = ["NA", "N/A", "#N/A", "NaN", "null", "None", "\\N", "-"];
+
 /// A column's name, and the JSON of its values.
 pub type JsonColumn = (String, Vec<Option<String>>);
 
@@ -185,8 +188,18 @@ fn warn_of_text_among_numbers(
     let mut others = cells().filter(|(_, cell)| {
         number(cell, mark).is_none() && !cell.bytes().all(|byte| byte.is_ascii_digit())
     });
+    let is_missing = |cell: &str| {
+        MISSING_MARKS
+            .iter()
+            .any(|mark| mark.eq_ignore_ascii_case(cell))
+    };
+    let is_sparse = || {
+        let mut present = cells().filter(|(_, cell)| !is_missing(cell)).peekable();
+        present.peek().is_some() && present.all(|(_, cell)| number(cell, mark).is_some())
+    };
     if let Some((line, cell)) = others.next()
         && (2 * (others.count() + 1) <= cells().count()
+            || is_sparse()
             || cells().all(|(_, cell)| is_formatted_number(cell)))
     {
         options.warn(&format!(

@@ -46,6 +46,7 @@ pub(crate) struct FollowedStatement {
     pub(super) settings: FollowSettings,
     pub(super) catalog: Catalog,
     plan: PreparedPlan,
+    has_byte_fields: bool,
     /// The rows that a `limit` without windows allows.
     pub(super) limit: Option<usize>,
     /// The first table, then the other streams.
@@ -145,6 +146,7 @@ impl FollowedStatement {
             settings: settings.clone(),
             plan: context.prepare(for_output(plan, leading)?)?,
             memory: MemoryConsumer::new("windows and lookup tables").register(pool),
+            has_byte_fields: all.iter().any(Table::has_byte_fields),
             catalog,
             limit,
             sources,
@@ -164,6 +166,7 @@ impl FollowedStatement {
         self.start(None).await?;
         let (schema, omissions) = (self.plan.schema()?, Arc::clone(&self.catalog.omissions));
         let limit = self.limit;
+        let has_byte_fields = self.has_byte_fields;
         let results = stream::try_unfold(self, async |mut statement| {
             while let Some(step) = statement.step().await? {
                 if let Step::Rows(rows) = step {
@@ -176,7 +179,8 @@ impl FollowedStatement {
             schema,
             limited(results.try_flatten().boxed(), limit),
             &omissions,
-        ))
+        )
+        .with_byte_fields(has_byte_fields))
     }
 
     /// Takes the positions from a checkpoint, or else from the settings.
