@@ -8,8 +8,8 @@ use broker_client::protocol::record::RecordBatch;
 use broker_client::protocol::topic_settings::MIRROR_LAST_EPOCH;
 use broker_client::{Client, Error, FetchOptions, IsolationLevel};
 
+use crate::context::MirrorContext;
 use crate::error::PartitionError;
-use crate::fetcher::MirrorContext;
 use crate::partition::MirroredPartition;
 
 /// Returns true if a side has epochs of its own and the source, whose log ends at `source_end`, has the copy's last

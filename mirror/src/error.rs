@@ -65,8 +65,8 @@ pub(crate) enum PartitionError {
     )]
     Recreated { offset: i64 },
     #[error(
-        "the copy still has keys that were deleted at the source, at least {keys}: compaction has removed their \
-         tombstones before they were copied; {COPY_AGAIN}"
+        "the copy has keys that the source lacks, at least {keys}: compaction has removed their tombstones before they \
+         were copied, or another producer has written them to the copy; {COPY_AGAIN}"
     )]
     MissedTombstones { keys: usize },
     #[error("the batch at offset {offset} has {size} bytes, above the mirror's limit of {largest}")]

@@ -11,8 +11,6 @@ const MAX_BYTES: usize = 8 << 20;
 const MAX_DISTANT_BYTES: usize = 32 << 20;
 /// The intended time to deliver one response. Nothing else from that leader is delivered meanwhile.
 const ROUND: Duration = Duration::from_secs(1);
-/// The size limit of a fetched batch once it is decompressed.
-pub(crate) const LARGEST_DECOMPRESSED: usize = 512 << 20;
 
 /// The pacing state of one leader.
 #[derive(Debug)]

@@ -14,27 +14,22 @@ use std::time::Duration;
 
 use broker_client::protocol::ids::TopicId;
 use broker_client::protocol::messages::{FetchRequest, FetchResponse};
-use broker_client::{
-    Client, ErrorKind, FetchLimits, FetchedPartition, IsolationLevel, LeaderFetch,
-};
+use broker_client::{ErrorKind, FetchLimits, FetchedPartition, LeaderFetch};
 use broker_common::causes::in_full;
 use broker_follow::{Answer, Key, Lane, Sink, Slot, record_bytes};
-use tokio::sync::Notify;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, info, warn};
 
-use crate::config::Start;
+use crate::context::MirrorContext;
 use crate::deliver::{Delivery, DeliveryResult, deliver};
-use crate::dyn_target::AnyTarget;
 use crate::error::PartitionError;
 use crate::fetch_size::FetchPacing;
-use crate::key_comparison::{Comparisons, KeyComparison};
+use crate::key_comparison::KeyComparison;
 use crate::mailbox::Mailbox;
 use crate::partition::{FetchedData, MirroredPartition, ReleaseReason};
-use crate::rate_limit::RateLimit;
 use crate::recreation;
-use crate::status::{Board, State};
+use crate::status::State;
 use crate::tombstones::TombstoneWatch;
 
 /// The time that a leader may delay an empty response.
@@ -46,33 +41,6 @@ const BACKOFF: (Duration, Duration) = (RETRY_BACKOFF, Duration::from_secs(16));
 const MAX_BACKOFF: Duration = Duration::from_secs(60);
 /// Largest batch that is copied, in bytes. The client's own bound must not be below it.
 pub const LARGEST_BATCH: usize = 100 << 20;
-
-/// The state that fetchers share with their mirror.
-pub(crate) struct MirrorContext {
-    pub(crate) client: Client,
-    pub(crate) target: Box<dyn AnyTarget>,
-    pub(crate) board: Arc<Board>,
-    /// Notified when leaders or topics need a refresh.
-    pub(crate) refresh: Notify,
-    /// Copies that have left their fetchers.
-    pub(crate) returned: Mailbox,
-    /// True if copies follow the source's log start offset.
-    pub(crate) follow_log_start: bool,
-    /// The start position of new copies.
-    pub(crate) start: Start,
-    pub(crate) rate_limit: RateLimit,
-    pub(crate) comparisons: Comparisons,
-}
-
-impl MirrorContext {
-    fn isolation(&self) -> IsolationLevel {
-        if self.target.keeps_offsets() {
-            IsolationLevel::ReadUncommitted
-        } else {
-            IsolationLevel::ReadCommitted
-        }
-    }
-}
 
 /// The partitions that one broker leads.
 pub(crate) struct SourceFetcher {
@@ -173,6 +141,7 @@ impl SourceFetcher {
                 let delivered = deliver(context.target.keeps_offsets(), deliveries_now).await;
                 (delivered, begin.elapsed())
             };
+            let asked_at = Instant::now();
             let (heard, (delivered, took)) = tokio::join!(ask, deliver);
             let any = !delivered.is_empty();
             let bytes: u64 = delivered.iter().map(|delivered| delivered.bytes).sum();
@@ -191,7 +160,7 @@ impl SourceFetcher {
                     // The client has turned a refusal into an error.
                     self.copies.receive(response);
                     while let Some((slot, answer)) = self.copies.next_answer() {
-                        deliveries.extend(take(&self.context, slot, answer).await);
+                        deliveries.extend(take(&self.context, slot, answer, asked_at).await);
                     }
                 }
                 FetchEvent::Answer(Err(error)) => return self.leader_failed(&error),
@@ -356,6 +325,7 @@ async fn take(
     context: &Arc<MirrorContext>,
     slot: &mut Slot<MirroredPartition>,
     answer: Answer,
+    asked_at: Instant,
 ) -> Option<Delivery> {
     let copy = &mut slot.sink;
     let fetched = match answer {
@@ -378,6 +348,10 @@ async fn take(
     let (from, begins) = (copy.position, copy.written_epoch.is_none());
     copy.answered_at = Instant::now();
     let found = copy.take(&fetched, LARGEST_BATCH);
+    if begins || copy.position >= fetched.readable_end {
+        // The answer may have waited for days, behind a delivery to a target that was down.
+        copy.tombstones.note_complete(asked_at);
+    }
     copy.place.note(|status| {
         status.answered_at = Some(copy.answered_at);
         status.source_end_offset = fetched.readable_end;

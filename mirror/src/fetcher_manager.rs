@@ -7,7 +7,8 @@ use tokio::task::{Id, JoinSet};
 use tokio_util::sync::CancellationToken;
 use tracing::error;
 
-use crate::fetcher::{MirrorContext, SourceFetcher};
+use crate::context::MirrorContext;
+use crate::fetcher::SourceFetcher;
 use crate::mailbox::Mailbox;
 use crate::partition::MirroredPartition;
 use crate::topic::PartitionSlot;

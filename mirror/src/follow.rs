@@ -9,9 +9,9 @@ use broker_client::protocol::topic_settings::{
     mirror_writer,
 };
 
+use crate::context::MirrorContext;
 use crate::cycles::refuse_circles;
 use crate::dyn_target::TargetPartition;
-use crate::fetcher::MirrorContext;
 use crate::retention::LongerRetention;
 use crate::status::CopyNotes;
 use crate::target::{Followed, SourceTopic, TargetError};

@@ -9,7 +9,7 @@ use broker_client::protocol::{TopicName, copies::Freshness};
 use broker_client::{Clock, IsolationLevel, OffsetSpec, SystemClock};
 use futures::StreamExt;
 
-use crate::fetcher::MirrorContext;
+use crate::context::MirrorContext;
 use crate::status::State;
 use crate::target::SourceEnd;
 

@@ -15,7 +15,7 @@ use futures::StreamExt as _;
 use tokio::time::Instant;
 use tracing::{info, warn};
 
-use crate::fetcher::MirrorContext;
+use crate::context::MirrorContext;
 use crate::status::{PartitionStatus, State};
 use crate::target::TargetError;
 use broker_client::selection::fits;

@@ -11,7 +11,7 @@ use broker_client::{Client, CommittedOffset, IsolationLevel, OffsetSpec};
 use futures::StreamExt as _;
 use tokio::time::Instant;
 
-use crate::fetcher::MirrorContext;
+use crate::context::MirrorContext;
 use crate::groups::{GroupOffsets, OWN_GROUP};
 use crate::status::State;
 

@@ -24,7 +24,7 @@
 //! - `checksum`: compares the two sides by a checksum where their leader epochs are unrelated.
 //! - `recreation`: notices a recreated topic at a source that is asked by name instead of by topic id.
 //! - `tombstones`: writes the tombstones again that compaction has removed before they were copied
-//!   (`key_comparison`: finds their keys).
+//!   (`key_comparison` and `copied_keys`: find their keys; `holes`: places them).
 //! - `cycles`: prevents copying a topic back to its origin.
 //! - `freshness`: tells the target up to which time its copies are complete.
 //! - `follow`: begins a topic at the target, where `retention` keeps a standby from shortening a copy's retention.
@@ -38,6 +38,8 @@
 
 mod checksum;
 mod config;
+mod context;
+mod copied_keys;
 mod cycles;
 mod deliver;
 mod discovery;
@@ -49,6 +51,7 @@ mod fetcher_manager;
 mod follow;
 mod freshness;
 mod groups;
+mod holes;
 mod key_comparison;
 mod lag;
 mod mailbox;
@@ -57,6 +60,7 @@ mod orphans;
 mod partition;
 mod positions;
 mod rate_limit;
+mod read_log;
 mod recovery;
 mod recreation;
 mod refill;
@@ -81,6 +85,8 @@ pub use follow::unconfirmed_gaps;
 pub use groups::{GroupOffsets, OWN_GROUP};
 pub use lag::noted_lags;
 pub use mirror::Mirror;
+#[doc(hidden)]
+pub use read_log::read_log;
 pub use recovery::{Recovered, Recovery, RecoveryError};
 #[doc(hidden)]
 pub use refill::{Refill, RefillError};
@@ -91,6 +97,6 @@ pub use settings::is_clusters_own;
 pub use status::CopyNotes;
 pub use status::{Board, PartitionStatus, State};
 #[doc(hidden)]
-pub use target::{CopyBatches, read_log};
+pub use target::CopyBatches;
 pub use target::{Followed, SourceEnd, SourceTopic, Standing, Target, TargetError};
 pub use verify::{Compared, Difference, PartitionReport, Side, VerifyError, What, verify};

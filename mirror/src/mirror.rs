@@ -12,20 +12,20 @@ use broker_client::Client;
 use broker_client::manage::Listing;
 use broker_client::protocol::ids::{TopicId, TopicName};
 use futures::future::BoxFuture;
-use tokio::sync::{Notify, Semaphore};
+use tokio::sync::{Mutex, Notify, Semaphore};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tracing::{error, info, warn};
 
 use crate::config::MirrorConfig;
+use crate::context::MirrorContext;
 use crate::discovery::SourceMetadata;
 use crate::dyn_target::{AnyTarget, TargetPartition};
 use crate::error::{Error, PartitionError};
-use crate::fetcher::{MirrorContext, RETRY_BACKOFF};
+use crate::fetcher::RETRY_BACKOFF;
 use crate::fetcher_manager::FetcherManager;
 use crate::follow::FollowRequest;
-use crate::key_comparison::Comparisons;
 use crate::mailbox::Mailbox;
 use crate::orphans::OrphanWatch;
 use crate::partition::ReleaseReason;
@@ -173,7 +173,7 @@ impl ControlLoop {
             follow_log_start: config.follow_log_start,
             start: config.start,
             rate_limit: RateLimit::new(config.max_bytes_per_second),
-            comparisons: Comparisons::default(),
+            failed_comparisons: Mutex::default(),
         });
         Ok(Self {
             fetchers: FetcherManager::new(&context),

@@ -10,8 +10,8 @@ use broker_client::protocol::ids::TopicName;
 use broker_client::protocol::topic_settings::MIRROR;
 
 use crate::config::MirrorConfig;
+use crate::context::MirrorContext;
 use crate::error::PartitionError;
-use crate::fetcher::MirrorContext;
 
 pub(crate) struct OrphanWatch<'a> {
     context: &'a MirrorContext,

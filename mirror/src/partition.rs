@@ -131,11 +131,6 @@ impl MirroredPartition {
             }
         }
 
-        let position = taken.last().map(|last| last.header().next_offset());
-        if self.written_epoch.is_none() || position.unwrap_or(self.position) >= fetched.readable_end
-        {
-            self.tombstones.note_complete();
-        }
         if let Some(last) = taken.last() {
             self.position = last.header().next_offset();
             self.tombstones.note_advance();
@@ -183,6 +178,7 @@ impl MirroredPartition {
         let batch = aborted.committed(batch).map_err(malformed)?;
         if is_new {
             self.tombstones
+                .missed()
                 .fill(position, batch, taken)
                 .map_err(malformed)?;
         }

@@ -24,9 +24,9 @@ use tracing::warn;
 
 use crate::checksum::last_batch_matches;
 use crate::config::Start;
+use crate::context::MirrorContext;
 use crate::dyn_target::TargetPartition;
 use crate::error::PartitionError;
-use crate::fetcher::MirrorContext;
 use crate::partition::{FETCH_BYTES, MirroredPartition};
 use crate::recreation::continues_restored;
 use crate::target::Standing;

@@ -17,6 +17,7 @@ use bytes::Bytes;
 
 use crate::checksum_at;
 use crate::fetcher::LARGEST_BATCH;
+use crate::read_log;
 
 /// The header of an appended record. Its value is an offset, a space, and the fingerprint of the original. From that
 /// offset to the original, no other record was missing.
@@ -282,8 +283,7 @@ async fn log_range(
     partition: i32,
     isolation: IsolationLevel,
 ) -> Result<Range<i64>> {
-    let mut logs = client.log_ranges(topic, &[partition], isolation).await?;
-    Ok(logs.remove(&partition).transpose()?.unwrap_or_default())
+    Ok(read_log::log_range(client, topic, partition, isolation).await?)
 }
 
 fn fetch(

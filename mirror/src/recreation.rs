@@ -14,8 +14,9 @@ use broker_client::protocol::record::RecordFingerprint;
 use broker_follow::{Lane, Sink as _, Slot};
 use futures::StreamExt as _;
 
+use crate::context::MirrorContext;
 use crate::error::PartitionError;
-use crate::fetcher::{LARGEST_BATCH, MirrorContext, RETRY_BACKOFF, halt};
+use crate::fetcher::{LARGEST_BATCH, RETRY_BACKOFF, halt};
 use crate::partition::MirroredPartition;
 
 /// The gap between two responses after which the log must be checked again. Every failure causes such a gap.

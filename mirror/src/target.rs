@@ -2,39 +2,18 @@
 
 use std::future::Future;
 
+use broker_client::TopicSetting;
 use broker_client::protocol::copies::RefusalKind;
 use broker_client::protocol::ids::{TopicId, TopicName};
 use broker_client::protocol::record::RecordBatch;
-use broker_client::{Client, FetchOptions, IsolationLevel, TopicSetting};
-use broker_common::causes::in_full;
+use futures::StreamExt as _;
 use futures::stream::{self, BoxStream};
-use futures::{StreamExt as _, TryFutureExt as _, TryStreamExt as _};
 
 use crate::groups::GroupOffsets;
 pub use broker_client::protocol::copies::{SourceEnd, SourceTopic, Standing};
 
 /// The batches of one partition of a copy, in order.
 pub type CopyBatches = BoxStream<'static, Result<RecordBatch, TargetError>>;
-
-/// Reads a whole partition of a target that has Kafka's protocol, for [`Target::read_copy`].
-#[must_use]
-pub fn read_log(client: Client, topic: TopicName, partition: i32) -> CopyBatches {
-    let options = FetchOptions {
-        isolation: IsolationLevel::ReadUncommitted,
-        prefetch_bytes: None,
-    };
-    let opened = async move {
-        let partitions = [partition];
-        let logs = client.log_ranges(&topic, &partitions, options.isolation);
-        let offsets = logs.await?.remove(&partition).transpose()?;
-        let fetch = client.fetch_range(topic, partition, offsets.unwrap_or_default(), options);
-        Ok(stream::try_unfold(fetch, |mut fetch| async move {
-            Ok(fetch.next().await?.map(|fetched| (fetched.batch, fetch)))
-        }))
-    };
-    let unavailable = |error: broker_client::Error| TargetError::Unavailable(in_full(&error));
-    opened.try_flatten_stream().map_err(unavailable).boxed()
-}
 
 /// A topic that a mirror may write.
 #[derive(Debug, Clone)]

@@ -16,7 +16,7 @@ use broker_client::{BatchKind, RangeFetch};
 use broker_common::causes::in_full;
 
 use super::report::{Compared, Side, What};
-use crate::fetch_size::LARGEST_DECOMPRESSED;
+use crate::read_log::LARGEST_DECOMPRESSED;
 
 /// The sides that may lack records because they compact the topic, or because an application purges it.
 #[derive(Debug, Clone, Copy, Default)]

@@ -2,10 +2,12 @@
 
 use std::collections::BTreeMap;
 use std::ops::Range;
+use std::time::Duration;
 
-use broker_client::ProducerRecord;
+use broker_client::{Client, ClientConfig, ProducerConfig, ProducerRecord, Transaction};
 use serde_json::{Value, json};
 use test_support::{kafka, random_topic, wait_until};
+use tokio::runtime::Runtime;
 
 use super::clients::{COMPACTED, QUICK_COMPACTION, name};
 use super::{MIRROR_CHECK, PATIENCE, Site, start};
@@ -61,6 +63,80 @@ fn a_key_that_was_deleted_during_an_outage_leaves_the_copy() {
     site.shows(MIRROR_CHECK, "OK");
 }
 
+/// Begins a transaction that writes this record.
+fn begin(runtime: &Runtime, site: &Site, record: ProducerRecord) -> Transaction {
+    let begun = async {
+        let client = Client::connect(ClientConfig::new(&site.brokers.concat())).await?;
+        let transaction = client
+            .transaction("app", PATIENCE, ProducerConfig::default())
+            .await?;
+        drop(transaction.producer().send(record).await?);
+        transaction.producer().flush().await.map(|()| transaction)
+    };
+    runtime.block_on(begun).unwrap()
+}
+
+#[test]
+fn a_transaction_whose_abort_marker_was_compacted_away_is_aborted_in_the_copy() {
+    let (source, site) = (Site::new(1), Site::new(1));
+    let _brokers = [
+        start(&source.file(1, QUICK_COMPACTION)),
+        start(&site.file(1, "")),
+    ];
+    source.ok(&format!("topics create views {COMPACTED}"));
+    source.send("views", 0..3);
+    let runtime = Runtime::new().unwrap();
+    let tombstone = ProducerRecord::tombstone(name("views")).with_key("0");
+    let transaction = begin(&runtime, &source, tombstone);
+    let mut mirror = site.mirror(&source);
+    site.shows("mirror status mirror.toml", "next offset 4");
+    mirror.terminate(PATIENCE).unwrap();
+
+    // Each deletion waits for two passes of compaction, which the transaction's records and its marker need too.
+    runtime.block_on(transaction.abort()).unwrap();
+    source.delete_without_trace("views", "1");
+    source.delete_without_trace("views", "2");
+
+    // The producer's next commit must not cover the aborted tombstone, and an aborted value must not hide a deletion.
+    source.ok("topics config views --set min.compaction.lag.ms=600000");
+    let value = |key| ProducerRecord::new(name("views"), "1").with_key(key);
+    runtime
+        .block_on(begin(&runtime, &source, value("later")).commit())
+        .unwrap();
+    runtime
+        .block_on(begin(&runtime, &source, value("1")).abort())
+        .unwrap();
+    let _mirror = site.mirror(&source);
+    reaches_state(&site, &source, "views");
+    assert_eq!(
+        Vec::from_iter(state(&site, "views").into_keys()),
+        ["0", "filler", "later"]
+    );
+}
+
+#[test]
+#[ignore = "further cases: tests/long further"]
+#[expect(clippy::disallowed_methods, reason = "no runtime runs here")]
+fn long_further_a_mirror_that_was_frozen_does_not_trust_its_last_answer() {
+    let (source, site) = (Site::new(1), Site::new(1));
+    let _brokers = [
+        start(&source.file(1, QUICK_COMPACTION)),
+        start(&site.file(1, "")),
+    ];
+    let settings = COMPACTED.replace("retention.ms=1", "retention.ms=5000");
+    source.ok(&format!("topics create views {settings}"));
+    source.send("views", 0..3);
+    let mirror = site.mirror(&source);
+    reaches_state(&site, &source, "views");
+
+    // The source answers the waiting fetch, with nothing new, before the key is deleted.
+    mirror.pause().unwrap();
+    std::thread::sleep(Duration::from_secs(1));
+    source.delete_without_trace("views", "0");
+    mirror.resume().unwrap();
+    reaches_state(&site, &source, "views");
+}
+
 #[test]
 #[ignore = "further cases: tests/long further"]
 fn long_further_a_copy_in_apache_kafka_stops_for_a_missed_tombstone_but_not_for_compaction_alone() {
@@ -82,10 +158,7 @@ fn long_further_a_copy_in_apache_kafka_stops_for_a_missed_tombstone_but_not_for_
 
     source.delete_without_trace(&topic, "0");
     let _mirror = apache.start_mirror("mirror", &file);
-    apache.shows(
-        MIRROR_CHECK,
-        "keys that were deleted at the source, at least 1",
-    );
+    apache.shows(MIRROR_CHECK, "keys that the source lacks, at least 1");
 
     apache.ok(&format!("topics delete {topic}"));
     reaches_state(&apache, &source, &topic);
