@@ -125,7 +125,15 @@ impl Staging {
         let text = lease::text(self.lease_timeout);
         ops::overwrite(&*self.location.store, &self.paths.lease(), text)
             .await
-            .map_err(|e| self.fenced_if_gone(e))
+            .map_err(|e| self.write_error(e))
+    }
+
+    /// Converts the error of a write into the directory. On HDFS, a file that is deleted while it is open fails as missing.
+    fn write_error(&self, error: loader_store::Error) -> Error {
+        match error {
+            loader_store::Error::NotFound { .. } => taken_over(&self.paths),
+            other => self.fenced_if_gone(other),
+        }
     }
 
     /// Id of the run: the name of its staging directory.
@@ -169,7 +177,7 @@ impl Staging {
             failpoint!("plan.beside");
             file.put_if_absent(&self.paths.plan()).await
         };
-        written.await.map_err(|e| self.fenced_if_gone(e))?;
+        written.await.map_err(|e| self.write_error(e))?;
         failpoint!("plan.written");
         Ok(())
     }
@@ -184,7 +192,7 @@ impl Staging {
     /// Lets tasks in other processes pass over expired offsets.
     pub async fn accept_expiry(&self) -> Result<(), Error> {
         let made = ops::set_flag(&*self.location.store, &self.paths.accepts_expiry()).await;
-        made.map_err(|e| self.fenced_if_gone(e))
+        made.map_err(|e| self.write_error(e))
     }
 
     /// Returns true if the directory has work that another load could use.

@@ -183,6 +183,19 @@ async fn a_lost_answer_after_which_another_driver_took_the_directory_is_a_fence(
 }
 
 #[tokio::test]
+async fn a_lease_that_vanishes_while_it_is_written_is_a_fence() {
+    let bench = Bench::new().await;
+    let vanished = Fault::fail(|call| loader_store::Error::NotFound {
+        path: call.path.clone(),
+    });
+    bench.faults.add(Rule::on(Operation::Replace, vanished));
+    let error = Staging::create(&bench.location, JOB, LEASE)
+        .await
+        .unwrap_err();
+    assert!(matches!(error, Error::Fenced { .. }), "{error}");
+}
+
+#[tokio::test]
 async fn an_unreachable_store_after_a_lost_response_gives_an_unknown_outcome() {
     let bench = Bench::new().await;
     let staged = bench.staged("c").await;
