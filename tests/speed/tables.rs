@@ -3,6 +3,7 @@
 mod current;
 mod merge;
 mod sink;
+mod turns;
 mod year;
 
 use std::path::{Path, PathBuf};
@@ -26,7 +27,7 @@ pub(crate) struct Options {
     /// Days of hourly loads.
     #[arg(long, default_value_t = 365, value_parser = clap::value_parser!(u64).range(2..))]
     days: u64,
-    /// Compares `current` with this earlier build of logferry instead.
+    /// Compares `current` or `turns` with this earlier build of logferry.
     #[arg(long, value_name = "FILE")]
     earlier: Option<PathBuf>,
 }
@@ -36,12 +37,16 @@ enum Measurement {
     Sink,
     Current,
     Merge,
+    Turns,
     Year,
 }
 
 pub(crate) fn run(options: &Options, rounds: usize) -> Result<()> {
     if options.only == Some(Measurement::Merge) {
         return merge::run(options.records, rounds);
+    }
+    if options.only == Some(Measurement::Turns) {
+        return turns::run(options.earlier.as_deref(), rounds);
     }
     if options.only == Some(Measurement::Current) {
         return match &options.earlier {

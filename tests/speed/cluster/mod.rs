@@ -16,7 +16,7 @@ use clap::{Args, ValueEnum};
 use test_support::{Scratch, random_topic};
 
 use crate::load::{self, Load};
-use crate::peers::Spent;
+use crate::peers::{Peer, Spent};
 use crate::rounds::{Rounds, short};
 use crate::{SINGLE, fill_page_cache, java_producer, say};
 use brokers::{NODES, wait_for_brokers};
@@ -47,7 +47,7 @@ pub(crate) struct Options {
     #[arg(
         long,
         value_delimiter = ',',
-        default_value = "cpu,java,latency,article,failover"
+        default_value = "cpu,java,single,latency,article,failover"
     )]
     sections: Vec<Section>,
     /// An earlier build of logferry, which takes the place of Apache Kafka.
@@ -61,6 +61,8 @@ enum Section {
     Cpu,
     /// The same with one and with three of Java's producers, which have their default settings, and with one replica.
     Java,
+    /// Three replicas beside a single broker of logferry, with one of Java's producers.
+    Single,
     /// Latency with acks=all: end to end, and for Java's producers until the acknowledgement.
     Latency,
     /// The table of the article on two million writes a second, once. Its rows for three replicas are the loads
@@ -127,6 +129,7 @@ pub(crate) fn run(options: &Options, rounds: usize) -> Result<()> {
         match section {
             Section::Cpu => replicated.iter().try_for_each(|writes| bench.cpu(writes))?,
             Section::Java => java.iter().try_for_each(|writes| bench.cpu(writes))?,
+            Section::Single => bench.beside_single_broker(options.records)?,
             Section::Latency => bench.latency()?,
             Section::Article => article.iter().try_for_each(|writes| bench.once(writes))?,
             Section::Failover => bench.failover(options.kills)?,
@@ -188,6 +191,33 @@ impl Bench {
         self.print(name, "records/s", &rounds, |(spent, _)| {
             spent.per_second(records)
         })
+    }
+
+    fn beside_single_broker(&mut self, records: u64) -> Result<()> {
+        let writes = Writes {
+            name: "Java, 3 replicas",
+            replicas: 3,
+            client: Client::Java,
+            producers: 1,
+            records,
+        };
+        let [cluster, _] = &mut self.sides;
+        let mut figures = Vec::new();
+        for _ in 0..self.rounds {
+            self.pages.push(fill_page_cache()?);
+            let topic = &*random_topic("single").leak();
+            let replicated = cluster.with_topic(topic, 3, |side| side.measure(topic, &writes))?;
+
+            let single = Peer::ours()?;
+            single.create_topic(topic, PARTITIONS)?;
+            let alone = single.measure(|| writes.produce(&single.address, topic))?;
+            figures.push(Vec::from(
+                [replicated, alone].map(|spent| spent.per_cpu_second(writes.total())),
+            ));
+        }
+
+        let names = vec![cluster.name(), "single broker"];
+        Rounds { names, figures }.print(writes.name, "records/CPU s")
     }
 
     /// Measures with pre-encoded requests, which leave out the client's share, with librdkafka and with Java.
