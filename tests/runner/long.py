@@ -71,7 +71,10 @@ def describe_groups(tests: list[LongTest]) -> str:
     paragraphs = []
     for group in sorted({test.group for test in tests if test.group}):
         members = [test for test in tests if test.group == group]
-        text = " ".join(test.description for test in members if test.description) or "It has no description."
+
+        # The tests that one macro writes share their description.
+        descriptions = dict.fromkeys(test.description for test in members if test.description)
+        text = " ".join(descriptions) or "It has no description."
         count = "1 test" if len(members) == 1 else f"{len(members)} tests"
         paragraphs.append(f"{group} ({count})\n" + textwrap.indent(textwrap.fill(text, width=96), "    "))
     return "\n".join(paragraphs)
