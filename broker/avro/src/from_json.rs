@@ -182,8 +182,9 @@ impl<'a> Encoder<'a> {
                 .1
                 .sort_by_key(|(_, id, _)| rounds(*id));
         }
+        // A map among the branches would also take a row's members, as its entries.
         if !is_optional && !self.in_default {
-            tries.extend(self.branch_of_row(branches, json));
+            tries.splice(..0, self.branch_of_row(branches, json));
         }
         let start = out.len();
         let mut first = None;
@@ -211,7 +212,9 @@ impl<'a> Encoder<'a> {
             let mut numbered = branches.iter().copied().enumerate();
             numbered.find(|(_, id)| self.schema.get(*id).kind.label() == label)
         };
-        if members.len() < 2 || members.iter().any(|(label, _)| branch_of(label).is_none()) {
+        let is_null = |id: &&TypeId| matches!(self.schema.get(**id).kind, Kind::Null);
+        let values = branches.len() - branches.iter().filter(is_null).count();
+        if members.len() != values || members.iter().any(|(label, _)| branch_of(label).is_none()) {
             return None;
         }
 

@@ -34,13 +34,14 @@ impl Filter {
         };
         let mut decoder = decoder.lock().await;
         decoder.learn(topic, records).await?;
-        let is_scalar = decoder.has_java_keys();
+        let has_java_keys = decoder.has_java_keys();
         let matching = records.iter().flatten().filter_map(|record| {
             let json = decoder.decode(topic, RecordPart::Key, &record).ok()??;
             let key = serde_json::from_str(&json).ok()?;
             // Of Java's types, only a UUID is text, and its digits may be in either case.
             let is_wanted = |wanted: &Vec<u8>| {
-                is_key(wanted, &key) || (is_scalar && is_key(&wanted.to_ascii_lowercase(), &key))
+                is_key(wanted, &key)
+                    || (has_java_keys && is_key(&wanted.to_ascii_lowercase(), &key))
             };
             self.keys.iter().any(is_wanted).then_some(record.offset)
         });

@@ -132,14 +132,13 @@ impl Produce {
 
 fn encode(encoder: &Encoder, line: &[u8]) -> Result<Bytes, BadLine> {
     let misfit = |why: String| {
-        let may_be_bytes = ["bytes", "fixed", "base64"]
-            .iter()
-            .any(|word| why.contains(word));
-        let remedy = match may_be_bytes {
-            true => {
-                "correct the line or the schema; bytes must be in base64, which `sql` prints with --base64"
-            }
-            false => "correct the line or the schema",
+        let mentions = |words: &[&str]| words.iter().any(|word| why.contains(word));
+        let remedy = if mentions(&["_topic", "_rest"]) {
+            "correct the line or the schema; in `sql`, select the schema's fields instead of `*`"
+        } else if mentions(&["bytes", "fixed", "base64"]) {
+            "correct the line or the schema; bytes must be in base64, which `sql` prints with --base64"
+        } else {
+            "correct the line or the schema"
         };
         BadLine::new(format!("does not fit the schema: {why}"), remedy)
     };

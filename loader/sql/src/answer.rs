@@ -12,15 +12,15 @@ use futures::{Stream, StreamExt as _};
 use crate::error::Error;
 use crate::json;
 use crate::observer::Omissions;
-use crate::table::{Batches, is_part_of_record};
+use crate::table::Batches;
 
 /// A stream of Arrow batches. Dropping it stops the statement, and gives the observer its last warnings.
 pub struct Answer {
     schema: SchemaRef,
     batches: Batches,
     omissions: Arc<Omissions>,
-    /// True if a table of the statement has fields of bytes.
-    has_byte_fields: bool,
+    /// The columns of the statement's tables in which fields have bytes.
+    byte_columns: Vec<String>,
 }
 
 impl Answer {
@@ -29,12 +29,12 @@ impl Answer {
             schema,
             batches,
             omissions: Arc::clone(omissions),
-            has_byte_fields: false,
+            byte_columns: Vec::new(),
         }
     }
 
-    pub(crate) const fn with_byte_fields(mut self, has_byte_fields: bool) -> Self {
-        self.has_byte_fields = has_byte_fields;
+    pub(crate) fn with_byte_columns(mut self, byte_columns: Vec<String>) -> Self {
+        self.byte_columns = byte_columns;
         self
     }
 
@@ -42,11 +42,14 @@ impl Answer {
     #[doc(hidden)]
     #[must_use]
     pub fn base64_lookalike<'a>(&self, rows: &'a RecordBatch) -> Option<&'a str> {
+        // A replay has the parts of a record under their names without the underscore.
+        let may_be_field = |name: &String| {
+            let is_part = matches!(name.trim_start_matches('_'), "key" | "value" | "headers");
+            self.byte_columns.contains(name) || !(is_part || self.byte_columns.is_empty())
+        };
         let mut columns = rows.schema_ref().fields().iter().zip(rows.columns());
         let (field, _) = columns.find(|(field, values)| {
-            self.has_byte_fields
-                && !is_part_of_record(field.name())
-                && json::has_base64_lookalike(values)
+            may_be_field(field.name()) && json::has_base64_lookalike(values)
         })?;
         Some(field.name())
     }

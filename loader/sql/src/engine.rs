@@ -156,7 +156,7 @@ impl Engine {
                         explain(&batches.try_collect::<Vec<_>>().await?, &catalog)
                     }
                     _ => Ok(Answer::new(schema, batches, &catalog.omissions)
-                        .with_byte_fields(tables.iter().any(Table::has_byte_fields))),
+                        .with_byte_columns(tables.iter().flat_map(Table::byte_columns).collect())),
                 };
             }
             drop(started);

@@ -28,7 +28,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use broker_common::sync::Mutex;
 use datafusion::arrow::array::RecordBatch;
-use datafusion::arrow::datatypes::{DataType, Field, Schema, SchemaRef};
+use datafusion::arrow::datatypes::{DataType, Field, FieldRef, Schema, SchemaRef};
 use datafusion::catalog::{Session, TableProvider};
 use datafusion::execution::memory_pool::MemoryReservation;
 use datafusion::logical_expr::{Expr, TableProviderFilterPushDown, TableType};
@@ -90,23 +90,24 @@ pub(crate) struct TableOptions {
     pub(crate) shows_tombstones: bool,
 }
 
-/// Returns true for the name of a column with a record's whole key, value or headers. A replay has them without the underscore.
-pub(crate) fn is_part_of_record(name: &str) -> bool {
-    matches!(name.trim_start_matches('_'), "key" | "value" | "headers")
-}
-
 impl Table {
-    /// Returns true if a field of the records has bytes, at any depth.
-    pub(crate) fn has_byte_fields(&self) -> bool {
-        let mut columns = self.schema.fields().iter();
-        columns.any(|column| {
+    /// Returns the columns in which the records' fields have bytes, at any depth.
+    pub(crate) fn byte_columns(&self) -> Vec<String> {
+        let all = self.schema.fields().iter();
+        let own = Vec::from_iter(all.filter(|column| !column.name().starts_with('_')));
+        let is_raw = matches!(own[..], [only] if only.name() == "value");
+
+        let has_bytes = |column: &FieldRef| {
             let column = Schema::new([Arc::clone(column)]);
-            let fields = column.flattened_fields();
-            !fields
-                .first()
-                .is_some_and(|top| is_part_of_record(top.name()))
-                && fields.iter().any(|field| field.data_type().is_binary())
-        })
+            column
+                .flattened_fields()
+                .iter()
+                .any(|field| field.data_type().is_binary())
+        };
+        let columns = own
+            .into_iter()
+            .filter(|column| !is_raw && has_bytes(column));
+        columns.map(|column| column.name().clone()).collect()
     }
 
     /// Joins an archive and the tail that follows it.

@@ -7,18 +7,18 @@ use super::{fails, printed, sql};
 use crate::harness::{OurBroker, assert_has, logferry};
 
 const AVRO: &str = r#"{"type": "record", "name": "Login", "fields": [
-    {"name": "token", "type": "bytes"},
+    {"name": "key", "type": "bytes"},
     {"name": "digest", "type": {"type": "fixed", "name": "Digest", "size": 4}},
     {"name": "parts", "type": {"type": "array", "items": "bytes"}},
-    {"name": "count", "type": ["null", "int", "string"]}]}"#;
+    {"name": "count", "type": ["null", "int", {"type": "map", "values": ["null", "int"]}]}]}"#;
 /// The bytes of the first record are the text `abcd`, which is also base64. Those of the second are no text.
-const AVRO_LINES: &str = r#"{"token": "YWJjZA==", "digest": "YWJjZA==", "parts": ["YWJjZA=="], "count": {"int": 5}}
-{"token": "/w==", "digest": "/////w==", "parts": [""], "count": null}
+const AVRO_LINES: &str = r#"{"key": "YWJjZA==", "digest": "YWJjZA==", "parts": ["YWJjZA=="], "count": {"int": 5}}
+{"key": "/w==", "digest": "/////w==", "parts": [""], "count": null}
 "#;
 const PROTOBUF: &str =
-    r#"syntax = "proto3"; message Login { bytes token = 1; repeated bytes parts = 2; }"#;
-const PROTOBUF_LINES: &str = r#"{"token": "YWJjZA==", "parts": ["YWJjZA=="]}
-{"token": "/w==", "parts": [""]}
+    r#"syntax = "proto3"; message Login { bytes key = 1; repeated bytes parts = 2; }"#;
+const PROTOBUF_LINES: &str = r#"{"key": "YWJjZA==", "parts": ["YWJjZA=="]}
+{"key": "/w==", "parts": [""]}
 "#;
 
 #[test]
@@ -42,14 +42,14 @@ fn bytes_pass_through_sql_in_base64_and_are_not_misread_in_silence() {
             "a.avsc",
             AVRO,
             AVRO_LINES,
-            "token, digest, parts, count",
+            "key, digest, parts, count",
         ),
         (
             "protobuf",
             "p.proto",
             PROTOBUF,
             PROTOBUF_LINES,
-            "token, parts",
+            "key, parts",
         ),
     ] {
         let schema = format!("--schema={}", write(file, schema));
@@ -67,7 +67,7 @@ fn bytes_pass_through_sql_in_base64_and_are_not_misread_in_silence() {
         printed(produce(format, lines));
 
         let (as_text, warning) = select(columns, &[]);
-        assert_has(&warning, "`token`");
+        assert_has(&warning, "`key`");
         assert_has(&warning, "--base64");
         assert_has(&select("parts", &[]).1, "`parts`");
         assert_eq!(select("_value as value, _offset", &[]).1, "");
@@ -76,6 +76,13 @@ fn bytes_pass_through_sql_in_base64_and_are_not_misread_in_silence() {
             as_text.lines().last().unwrap(),
         );
         fails(refused, 65, &["--base64"]);
+
+        let everything = select("*", &["--base64"]).0;
+        fails(
+            produce(&format!("{format}.all"), &everything),
+            65,
+            &["instead of `*`"],
+        );
 
         let (in_base64, warning) = select(columns, &["--base64"]);
         assert_eq!(warning, "");

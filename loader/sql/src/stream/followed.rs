@@ -46,7 +46,7 @@ pub(crate) struct FollowedStatement {
     pub(super) settings: FollowSettings,
     pub(super) catalog: Catalog,
     plan: PreparedPlan,
-    has_byte_fields: bool,
+    byte_columns: Vec<String>,
     /// The rows that a `limit` without windows allows.
     pub(super) limit: Option<usize>,
     /// The first table, then the other streams.
@@ -146,7 +146,7 @@ impl FollowedStatement {
             settings: settings.clone(),
             plan: context.prepare(for_output(plan, leading)?)?,
             memory: MemoryConsumer::new("windows and lookup tables").register(pool),
-            has_byte_fields: all.iter().any(Table::has_byte_fields),
+            byte_columns: all.iter().flat_map(Table::byte_columns).collect(),
             catalog,
             limit,
             sources,
@@ -166,7 +166,7 @@ impl FollowedStatement {
         self.start(None).await?;
         let (schema, omissions) = (self.plan.schema()?, Arc::clone(&self.catalog.omissions));
         let limit = self.limit;
-        let has_byte_fields = self.has_byte_fields;
+        let byte_columns = self.byte_columns.clone();
         let results = stream::try_unfold(self, async |mut statement| {
             while let Some(step) = statement.step().await? {
                 if let Step::Rows(rows) = step {
@@ -180,7 +180,7 @@ impl FollowedStatement {
             limited(results.try_flatten().boxed(), limit),
             &omissions,
         )
-        .with_byte_fields(has_byte_fields))
+        .with_byte_columns(byte_columns))
     }
 
     /// Takes the positions from a checkpoint, or else from the settings.
