@@ -18,11 +18,12 @@ pub(super) const SYNONYMS: &[(&str, &str)] = &[
         "accepting a gap",
     ),
     (
-        "exactly once, eos, at least once, delivery guarantee, delivery semantics, offset storage, checkpoint",
+        "exactly once, eos, at least once, delivery guarantee, delivery semantics, offset storage, checkpoint, \
+         duplicates, duplicate rows, crash recovery",
         "run manifest and position",
     ),
     (
-        "idempotence, idempotent producer, read_committed",
+        "idempotence, idempotent producer, read_committed, exactly once, eos, transactional.id, producer fenced",
         "transactions guarantees",
     ),
     (
@@ -47,7 +48,8 @@ pub(super) const SYNONYMS: &[(&str, &str)] = &[
         "max_message_bytes",
     ),
     (
-        "disk full, no space, under replicated partitions, offline partitions",
+        "disk full, no space, under replicated partitions, urp, offline partitions, not_leader_or_follower, \
+         leader_not_available, not_enough_replicas, broker down, isr",
         "cluster after a failure",
     ),
     ("migrate from kafka, replace kafka", "mirror a cluster"),
@@ -111,6 +113,16 @@ pub(super) const SYNONYMS: &[(&str, &str)] = &[
         "restarting and upgrading",
     ),
     ("isr", "in sync replicas"),
+    (
+        "rebalance, rebalancing, max.poll.interval.ms, session.timeout.ms, assignor",
+        "consumer groups",
+    ),
+    ("magic byte, wire format", "framing"),
+    (
+        "ports, firewall, listeners, advertised.listeners",
+        "broker listen address",
+    ),
+    ("quickstart, getting started, single node", "run a broker"),
     ("server.properties", "broker settings"),
     ("fsync, flush.messages", "durability"),
     ("jbod, log.dirs", "several disks"),
