@@ -183,26 +183,26 @@ impl Deliveries {
                 counted(produced, "record")
             ),
         };
+        let later = match self.doubtful_until {
+            Some(last) => format!("; some of lines {line} to {last} may be in the log"),
+            None => ", none after it".to_owned(),
+        };
         if let Some(advice) = origins.and_then(|origins| origins.advice(line)) {
-            let later = match self.doubtful_until {
-                Some(last) => format!("; some of lines {line} to {last} may be in the log"),
-                None => ", none after it".to_owned(),
-            };
             return Err(failure.concerning(stopped + &later).and_then_try(&advice));
         }
-        Err(match self.doubtful_until {
-            None if line == 1 => failure.concerning("stopped at line 1: nothing was produced"),
-            None if self.have_several_failed => failure
-                .concerning(format!("{stopped}, none after it"))
-                .and_then_try(&format!("--skip-lines {} continues at this line", line - 1)),
-            None => failure.concerning(format!("{stopped}, none after it")).and_then_try(&format!(
-                "--skip-lines {} continues at this line, --skip-lines {line} after it",
-                line - 1
-            )),
-            Some(last) => failure
-                .concerning(format!("{stopped}; some of lines {line} to {last} may be in the log"))
-                .and_then_try(&format!("look for these lines with `logferry cat`; --skip-lines {last} continues after them")),
-        })
+
+        let at_this_line = format!("--skip-lines {} continues at this line", line - 1);
+        let advice = match self.doubtful_until {
+            None if line == 1 => {
+                return Err(failure.concerning("stopped at line 1: nothing was produced"));
+            }
+            None if self.have_several_failed => at_this_line,
+            None => format!("{at_this_line}, --skip-lines {line} after it"),
+            Some(last) => format!(
+                "look for these lines with `logferry cat`; --skip-lines {last} continues after them"
+            ),
+        };
+        Err(failure.concerning(stopped + &later).and_then_try(&advice))
     }
 }
 
