@@ -17,8 +17,6 @@ use std::process::Command;
 use jobs::config::{BrokerProcess, ClientFile, MirrorProcess};
 use loader_pipeline::job::JobConfig;
 
-/// These pages are lists, which explain nothing.
-const LISTS: [&str; 2] = ["docs/reference/commands.md", "tests/cases.md"];
 /// The folders of the repository.
 const FOLDERS: [&str; 7] = [".ci", "broker", "docs", "jobs", "loader", "mirror", "tests"];
 
@@ -148,7 +146,7 @@ fn the_reference_names_every_key_of_brokers_mirrors_and_clients() {
         keys::of::<MirrorProcess>(),
         keys::of::<ClientFile>(),
     ];
-    let reference = pages().filter(|page| page.starts_with("docs/reference") && !is_list(page));
+    let reference = pages().filter(|page| page.starts_with("docs/reference"));
     let text: String = reference.map(|page| read(&page)).collect();
     assert_named(&keys.concat(), &text);
 }
@@ -176,10 +174,6 @@ fn code_spans(text: &str) -> Vec<String> {
 
 fn read(file: &Path) -> String {
     String::from_utf8_lossy(&fs::read(file).unwrap()).into_owned()
-}
-
-fn is_list(page: &Path) -> bool {
-    LISTS.map(Path::new).contains(&page)
 }
 
 fn repository_files() -> Vec<PathBuf> {

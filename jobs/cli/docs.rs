@@ -1,9 +1,8 @@
 //! `logferry docs`
 
 mod files;
+mod flags;
 mod hits;
-#[cfg(test)]
-mod reference;
 mod search;
 mod sections;
 mod synonyms;
@@ -35,6 +34,8 @@ static PAGES: LazyLock<Vec<(&str, &str)>> = LazyLock::new(|| {
     }
 });
 
+static FLAGS: LazyLock<String> = LazyLock::new(flags::page);
+
 /// The former names of pages, which scripts may still use, and their current names.
 const RENAMED: &[(&str, &str)] = &[
     ("access-control", "security"),
@@ -42,9 +43,12 @@ const RENAMED: &[(&str, &str)] = &[
     ("broker-security", "security"),
     ("building", "contributing"),
     ("changelog", "compatibility"),
-    ("faults", "hdfs-faults"),
+    ("client-tests", "clients"),
+    ("data-paths", "architecture"),
+    ("faults", "hdfs"),
     ("grouping", "columns"),
     ("groups", "consumer-groups"),
+    ("hdfs-faults", "hdfs"),
     ("hive", "reading"),
     ("kerberos", "hdfs"),
     ("kubernetes", "distributed"),
@@ -96,7 +100,7 @@ fn list() -> std::io::Result<()> {
 
 /// Returns the page, the command's help or the section that the query names, or else the results of a search.
 fn find(query: &str) -> Result<String, Failure> {
-    let sections = sections::all(&PAGES);
+    let mut sections = sections::all(&PAGES);
     let is_addressed =
         |section: &&Section| query.contains('/') && section.address().eq_ignore_ascii_case(query);
     if let Some(Section { page, text, .. }) = sections.iter().find(is_addressed) {
@@ -109,13 +113,17 @@ fn find(query: &str) -> Result<String, Failure> {
         return Ok(text.to_owned());
     }
 
+    // The first section of the flags is only their title.
+    let commands = sections::all(&[(flags::PAGE, FLAGS.as_str())]);
+    sections.extend(commands.into_iter().skip(1));
+
     let index = Index::new(&sections);
     let found = index.search(query);
     if let Some(help) = help(query) {
         let others = found
             .hits
             .iter()
-            .filter(|hit| hit.section.page != "commands");
+            .filter(|hit| ![flags::PAGE, "commands"].contains(&hit.section.page));
         return Ok(format!("{help}\nSee also:\n{}", hits::list(others.take(3))));
     }
     if found.hits.is_empty() {

@@ -149,6 +149,15 @@ fn docs_finds_settings_flags_codes_problems_and_the_words_of_kafka() {
 }
 
 #[test]
+fn docs_finds_a_flag_that_only_the_help_describes() {
+    let listed = docs(&["--iterations"]);
+    assert!(
+        listed.contains("\n  logferry broker user --help"),
+        "{listed}"
+    );
+}
+
+#[test]
 fn docs_prints_each_section_that_it_lists() {
     for address in found("lease timeout") {
         let section = docs(&[&address]);
@@ -210,7 +219,8 @@ fn every_released_page_name_still_prints_a_page() {
         registry replication takeover tools topics transactions undo yarn \
         zookeeper-consumers cases change-events changelog configuration consumer-groups \
         distributed erasure filters formats load-monitoring maintenance performance questions \
-        security sql streams table-protocol tables walkthrough";
+        security sql streams table-protocol tables walkthrough client-tests commands data-paths \
+        hdfs-faults";
     for name in names.split_whitespace() {
         let page = docs(&[name]);
         assert!(page.starts_with("# "), "{name}");

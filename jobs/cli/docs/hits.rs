@@ -1,5 +1,6 @@
 //! Prints the sections that a search has found.
 
+use super::flags;
 use super::search::{Hit, stems, without_links};
 use crate::cli::help;
 
@@ -18,10 +19,12 @@ pub(super) fn list<'a>(hits: impl Iterator<Item = &'a Hit>) -> String {
             format!("{} > {}", section.title, section.heading)
         };
         let context = context(section.body, &hit.terms);
-        format!(
-            "\n{place}\n  {context}\n  logferry docs {}\n",
-            section.address()
-        )
+        let arguments = if section.page == flags::PAGE {
+            format!("{} --help", section.heading)
+        } else {
+            format!("docs {}", section.address())
+        };
+        format!("\n{place}\n  {context}\n  logferry {arguments}\n")
     };
     hits.take(MAX_HITS).map(entry).collect()
 }

@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 
+use super::flags;
 use super::sections::{Section, words};
 use super::synonyms::SYNONYMS;
 
@@ -19,17 +20,15 @@ const FILLERS: [&str; 16] = [
 ];
 
 /// The pages that users want less often than a guide or the reference, with the share of its score that a section keeps.
-const MINOR_PAGES: [(&str, f64); 13] = [
-    ("commands", 0.85),
+const MINOR_PAGES: [(&str, f64); 11] = [
+    (flags::PAGE, 0.85),
+    ("commands", 0.7),
     ("compatibility", 0.7),
     ("performance", 0.7),
     ("older-upgrades", 0.5),
     ("append-api", 0.5),
     ("architecture", 0.5),
     ("contributing", 0.5),
-    ("client-tests", 0.5),
-    ("data-paths", 0.5),
-    ("hdfs-faults", 0.5),
     ("-protocol", 0.6),
     ("walkthrough", 0.85),
     ("cases", 0.3),

@@ -159,18 +159,28 @@ fn every_command_has_examples_and_a_scene_runs_them() {
     let played: BTreeSet<_> = scenes
         .lines()
         .filter_map(placeholder)
-        .map(|(name, _)| name)
+        .map(|(name, _)| format!("logferry-{}.1", name.replace(' ', "-")))
         .collect();
 
-    // The page of commands is generated, with a heading for each.
-    let page = test_support::page("docs/reference/commands.md");
-    let usages = page
-        .split("\n#")
-        .filter_map(|section| section.split_once("\n\n`logferry "));
-    let commands: BTreeSet<_> = usages
-        .map(|(heading, _)| heading.trim_start_matches(['#', ' ']))
-        .collect();
+    // Each command has a man page.
+    let dir = tempfile::tempdir().unwrap();
+    let written = logferry().args(["docs", "--man"]).arg(dir.path()).status();
+    assert!(written.unwrap().success());
+    let pages = std::fs::read_dir(dir.path()).unwrap();
+    let mut commands =
+        BTreeSet::from_iter(pages.map(|page| page.unwrap().file_name().into_string().unwrap()));
+    commands.remove("logferry.1");
     assert_eq!(played, commands);
+}
+
+#[test]
+fn the_page_of_commands_lists_every_command() {
+    let page = test_support::page("docs/reference/commands.md");
+    let scenes = [DATASETS, TOPICS, ACCESS, MIRROR, CLUSTER].concat();
+    for (name, _) in scenes.lines().filter_map(placeholder) {
+        let command = name.split(' ').next().unwrap();
+        assert!(page.contains(&format!("`{command}`")), "{command}");
+    }
 }
 
 #[test]
