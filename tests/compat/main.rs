@@ -12,6 +12,9 @@
 //!
 //! `tests/long cluster_` runs the clients and the tools against three of our brokers, with three replicas.
 //!
+//! `KNOWN_GAPS` and `kgo_allowed.txt` list the allowed failures with their reasons. An entry that starts to pass fails
+//! the test until it is removed.
+//!
 //! `clients/` holds the programs that run, with their lock files; `programs` fetches, builds and starts them. Tests named
 //! `long_…` are for `tests/long`.
 

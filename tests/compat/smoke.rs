@@ -1,4 +1,12 @@
 //! Runs each client against each broker. Checks its output against the table, and its codecs against the log.
+//!
+//! The log is inspected because librdkafka 2.0 silently stops compressing unless a broker advertises `Produce` from
+//! version 0. Some checks differ by client:
+//! - kafkajs can consume only as a member of a group, so its `assign` check seeks within a group.
+//! - aiokafka cannot alter or delete groups, so its `group-admin` check only lists and describes them.
+//! - aiokafka and kafkajs change settings with `AlterConfigs`, and the others with `IncrementalAlterConfigs`.
+//! - franz-go sends offsets only when it commits, so its `transaction-offsets` check shows that an abort returns to the
+//!   committed offset.
 
 use std::fmt;
 use std::time::Duration;

@@ -159,9 +159,16 @@ fn the_overview_shows_this_table() {
     };
     let mut table = line("Command", Kind::ALL.map(|kind| kind.heading().to_owned()));
     table += &format!("|{}\n", "---|".repeat(Kind::ALL.len() + 1));
-    table.extend(TABLE.map(|(command, cells)| line(&format!("`{command}`"), cells.map(shown))));
+    let (everywhere, others): (Vec<_>, Vec<_>) =
+        TABLE.into_iter().partition(|(_, cells)| *cells == ALL);
+    for (command, cells) in others {
+        table += &line(&format!("`{command}`"), cells.map(shown));
+    }
 
     let page = test_support::page("docs/reference/overview.md");
+    let everywhere = Vec::from_iter(everywhere.iter().map(|(command, _)| format!("`{command}`")));
+    let sentence = format!("work on every kind of job: {}.", everywhere.join(", "));
+    assert!(page.replace('\n', " ").contains(&sentence), "{sentence}");
     assert!(
         page.contains(&format!("\n\n{table}\n")),
         "the overview lacks:\n{table}"

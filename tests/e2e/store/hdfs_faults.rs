@@ -7,7 +7,7 @@
 //!                                    └ lifted while the load waits, or after it has ended
 //! ```
 //! Faults of one kind of node share an HDFS; the three kinds run side by side. `tests/long hdfs_faults` runs all
-//! and prints the results for docs/internals/hdfs-faults.md; a seed is a step.
+//! and prints the exit code for each fault and step; a seed is a step. `Fault::exit_at` has the expected codes.
 
 use std::collections::BTreeMap;
 use std::process::{Child, Stdio};
