@@ -34,8 +34,6 @@ static PAGES: LazyLock<Vec<(&str, &str)>> = LazyLock::new(|| {
     }
 });
 
-static FLAGS: LazyLock<String> = LazyLock::new(flags::page);
-
 /// The former names of pages, which scripts may still use, and their current names.
 const RENAMED: &[(&str, &str)] = &[
     ("access-control", "security"),
@@ -45,10 +43,10 @@ const RENAMED: &[(&str, &str)] = &[
     ("changelog", "compatibility"),
     ("client-tests", "clients"),
     ("data-paths", "architecture"),
-    ("faults", "hdfs"),
+    ("faults", "commit-protocol"),
     ("grouping", "columns"),
     ("groups", "consumer-groups"),
-    ("hdfs-faults", "hdfs"),
+    ("hdfs-faults", "commit-protocol"),
     ("hive", "reading"),
     ("kerberos", "hdfs"),
     ("kubernetes", "distributed"),
@@ -113,10 +111,7 @@ fn find(query: &str) -> Result<String, Failure> {
         return Ok(text.to_owned());
     }
 
-    // The first section of the flags is only their title.
-    let commands = sections::all(&[(flags::PAGE, FLAGS.as_str())]);
-    sections.extend(commands.into_iter().skip(1));
-
+    sections.extend(flags::sections());
     let index = Index::new(&sections);
     let found = index.search(query);
     if let Some(help) = help(query) {

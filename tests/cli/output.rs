@@ -138,6 +138,8 @@ fn docs_finds_settings_flags_codes_problems_and_the_words_of_kafka() {
         ("rollback", "maintenance"),
         ("s3", "object-storage"),
         ("lag", "tools"),
+        ("tail a topic", "tools"),
+        ("unknown magic byte", "avro"),
     ] {
         let found = found(query);
         let mut pages = found

@@ -1,21 +1,29 @@
 //! Describes the commands and their flags as a page, so that a search finds what only `--help` says.
 
+use std::sync::LazyLock;
+
 use clap::{Arg, ArgAction, Command, CommandFactory as _};
 
 use super::Cli;
+use super::sections::{self, Section};
 
 /// The name of that page. It cannot be printed, so a result points to the command's help instead.
 pub(super) const PAGE: &str = "flags";
 
-/// Returns a section for each command, with a table of its arguments.
-pub(super) fn page() -> String {
+static TEXT: LazyLock<String> = LazyLock::new(|| {
     let mut cli = Cli::command().disable_help_subcommand(true);
     cli.build();
-    format!("# Commands\n{}", sections("", &cli))
+    format!("# Commands\n{}", describe("", &cli))
+});
+
+/// Returns a section for each command, with a table of its arguments.
+pub(super) fn sections() -> impl Iterator<Item = Section> {
+    let all = sections::all(&[(PAGE, TEXT.as_str())]).into_iter();
+    all.filter(|section| section.heading != section.title)
 }
 
 /// Describes the commands below `parent`, each under its whole name, which begins with `prefix`.
-fn sections(prefix: &str, parent: &Command) -> String {
+fn describe(prefix: &str, parent: &Command) -> String {
     let is_inherited = |arg: &Arg| {
         let mut above = parent.get_arguments();
         above.any(|other| other.is_global_set() && other.get_id() == arg.get_id())
@@ -30,7 +38,7 @@ fn sections(prefix: &str, parent: &Command) -> String {
         let about = command.get_long_about().or_else(|| command.get_about());
         let about = about.map(ToString::to_string).unwrap_or_default();
         let rows = String::from_iter(command.get_arguments().filter(is_shown).map(row));
-        let below = sections(&format!("{name} "), command);
+        let below = describe(&format!("{name} "), command);
         format!("\n## {name}\n\n{}\n\n{rows}{below}", one_line(&about))
     };
     let commands = parent.get_subcommands().filter(|one| !one.is_hide_set());

@@ -181,15 +181,8 @@ impl Index {
     }
 
     fn rank(&self, terms: &[String]) -> Vec<Hit> {
-        let mut telling = Vec::from_iter(
-            terms
-                .iter()
-                .filter(|term| !FILLERS.iter().any(|filler| stem(filler) == **term)),
-        );
-        if telling.is_empty() {
-            telling.extend(terms);
-        }
-        let weights = Vec::from_iter(telling.into_iter().map(|term| (term, self.rarity(term))));
+        let telling = without_fillers(terms);
+        let weights = Vec::from_iter(telling.iter().map(|term| (term, self.rarity(term))));
 
         let hit = |entry: &Entry| {
             let score = entry.score(terms, &weights, self.average_length);
@@ -287,20 +280,30 @@ fn link_texts(sections: &[Section]) -> BTreeMap<String, Vec<String>> {
 
 /// Returns the terms once for each synonym among them, with the manual's words in its place.
 fn translations(terms: &[String]) -> Vec<Vec<String>> {
+    let terms = without_fillers(terms);
     let translate = |(typed, ours): &(&str, &str)| {
-        typed.split(',').map(stems).find_map(|typed| {
+        let mut phrases = typed.split(',').map(|typed| without_fillers(&stems(typed)));
+        phrases.find_map(|typed| {
             let at = terms.windows(typed.len()).position(|part| part == typed)?;
-            Some(
-                [
-                    terms.get(..at)?,
-                    &stems(ours),
-                    terms.get(at + typed.len()..)?,
-                ]
-                .concat(),
-            )
+
+            // A phrase names its subject by itself. The manual may lack the words around it, as in `unknown magic byte`.
+            if typed.len() > 1 {
+                return Some(stems(ours));
+            }
+            Some([terms.get(..at)?, &stems(ours), terms.get(at + 1..)?].concat())
         })
     };
     SYNONYMS.iter().filter_map(translate).collect()
+}
+
+/// Leaves out the fillers, unless the terms consist of nothing else.
+fn without_fillers(terms: &[String]) -> Vec<String> {
+    let is_telling = |term: &&String| !FILLERS.iter().any(|filler| stem(filler) == **term);
+    let telling = Vec::from_iter(terms.iter().filter(is_telling).cloned());
+    if telling.is_empty() {
+        return terms.to_vec();
+    }
+    telling
 }
 
 pub(super) fn stems(text: &str) -> Vec<String> {
@@ -379,6 +382,7 @@ mod tests {
             "(rejected.*records?",
             "dlq",
             "what is a DLQ?",
+            "oldest dead letter",
         ] {
             assert_eq!(found(query)[0], "loads/rejected-records", "{query}");
         }

@@ -49,7 +49,7 @@ pub(super) const SYNONYMS: &[(&str, &str)] = &[
     ),
     (
         "disk full, no space, under replicated partitions, urp, offline partitions, not_leader_or_follower, \
-         leader_not_available, not_enough_replicas, broker down, isr",
+         leader_not_available, not_enough_replicas, broker down, isr, zookeeper session, zookeeper down",
         "cluster after a failure",
     ),
     ("migrate from kafka, replace kafka", "mirror a cluster"),
@@ -85,6 +85,18 @@ pub(super) const SYNONYMS: &[(&str, &str)] = &[
     ("crontab, scheduler", "schedule cron"),
     ("s3, aws, gcs, ceph", "object storage"),
     ("hms", "metastore"),
+    (
+        "kafka to parquet, kafka to hdfs, hdfs sink",
+        "load a topic into hdfs",
+    ),
+    (
+        "renew certificate, renew tls, rotate certificate, certificate expired, change password",
+        "reloading",
+    ),
+    (
+        "incompatible schema, schema compatibility",
+        "registry rules",
+    ),
     ("ssl, https, keystore, truststore, jks", "tls"),
     ("mtls, mutual tls, client auth", "client certificates"),
     ("authentication, auth, password, jaas", "sasl"),
@@ -150,7 +162,10 @@ pub(super) const SYNONYMS: &[(&str, &str)] = &[
     ("oom, out of memory, heap", "memory"),
     ("benchmark, throughput", "performance"),
     ("console consumer, kafkacat, tail topic", "cat"),
-    ("console producer", "produce"),
+    (
+        "console producer, send message, send test message, publish message, write message",
+        "produce",
+    ),
     (
         "longserializer, integerserializer, uuidserializer, serde",
         "java serializers",
