@@ -58,7 +58,13 @@ pub(crate) struct DatasetDigest {
     #[serde(deserialize_with = "crate::state::appended")]
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) pruned: BTreeMap<Uuid, PrunedSpans>,
+    /// The rows of pruned loads that later retries still hold, by the load's uuid.
+    #[serde(skip)]
+    pub(crate) recovered: BTreeMap<Uuid, OffsetsByPartition>,
 }
+
+/// Offsets by topic and partition.
+pub(crate) type OffsetsByPartition = BTreeMap<(String, i32), RangeSet>;
 
 /// The offsets that a run's data files span, where some of those files were pruned by date.
 #[derive(Debug, Serialize, Deserialize)]
@@ -210,7 +216,37 @@ impl DatasetDigest {
         }
         let has_changed = self.runs.len() < before || !new.is_empty();
         self.runs.extend(new.into_iter().rev());
+        self.note_recoveries(&snapshot).await?;
         Ok(self.note_prunes(&snapshot).await? || has_changed)
+    }
+
+    /// Finds the rows that have outlived their load, because a prune has spared the retry that recovered them.
+    async fn note_recoveries(&mut self, snapshot: &Snapshot<'_>) -> Result<(), Error> {
+        self.recovered.clear();
+        let (pruned, live): (Vec<_>, Vec<_>) = self.runs.iter().partition(|run| run.is_pruned);
+        let pruned = BTreeSet::from_iter(pruned.iter().map(|run| run.uuid));
+        if pruned.is_empty() {
+            return Ok(());
+        }
+
+        // Only a retry has rows but no offsets of its own.
+        let is_retry = |run: &&RunDigest| run.rows > 0 && run.topics.is_empty();
+        for retry in live.into_iter().filter(is_retry) {
+            let number = RunNumber(retry.number);
+            let manifest = snapshot.run(number, RunState::Published).await?.manifest;
+            let files = manifest.superseded().iter();
+            for file in files.filter(|file| pruned.contains(&file.origin.run.uuid)) {
+                let of_load = self.recovered.entry(file.origin.run.uuid).or_default();
+                for range in &file.ranges {
+                    let key = (range.span.topic.to_string(), range.span.partition);
+                    let offsets = of_load.entry(key).or_default();
+                    for offset in range.recovered.iter().map(unsigned) {
+                        offsets.add(offset..offset + 1);
+                    }
+                }
+            }
+        }
+        Ok(())
     }
 
     /// Reads the runs again whose boundary has moved. Returns true if there was one.
@@ -220,7 +256,8 @@ impl DatasetDigest {
         let mut files = FilesByLoad::new();
 
         // The newest come first, so that a load finds the files of its retries.
-        for run in self.runs.iter().rev().filter(|run| !run.is_pruned) {
+        let has_rows = |run: &&RunDigest| !run.is_pruned || self.recovered.contains_key(&run.uuid);
+        for run in self.runs.iter().rev().filter(has_rows) {
             let number = RunNumber(run.number);
             let Some(before_ms) = snapshot.pruned_before_ms(number, run.planned_ms) else {
                 continue;

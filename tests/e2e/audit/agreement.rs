@@ -60,6 +60,12 @@ fn readers_agree_on_a_plain_dataset() {
     play(0, Kind::Plain);
 }
 
+/// This seed prunes a load, and keeps the retry that has recovered some of its records.
+#[test]
+fn readers_agree_on_a_retry_that_outlives_its_load() {
+    play(6, Kind::Plain);
+}
+
 #[test]
 fn readers_agree_on_a_table() {
     play(1, Kind::Table);

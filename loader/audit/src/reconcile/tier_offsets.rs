@@ -13,7 +13,9 @@ use super::TopicFacts;
 use crate::ledger::EndOffsetHistory;
 use crate::number_set::NumberSet;
 use crate::ranges::{END, RangeSet};
-use crate::runs::{DatasetRuns, LoadedTopic, PrunedSpans, Rejects, RunDigest, topic_ids};
+use crate::runs::{
+    DatasetRuns, LoadedTopic, OffsetsByPartition, PrunedSpans, Rejects, RunDigest, topic_ids,
+};
 use crate::scope::{DATASET, PRODUCERS};
 use crate::settings::AuditSettings;
 use crate::{report, unsigned};
@@ -38,6 +40,7 @@ pub(crate) struct DatasetTopic<'a> {
     /// The windows of the records that were lost with a truncated or replaced log.
     pub(crate) replaced: RangeSet,
     pruned: &'a BTreeMap<Uuid, PrunedSpans>,
+    recovered: &'a BTreeMap<Uuid, OffsetsByPartition>,
 }
 
 /// The offsets of one partition in one tier. All others are lost to it.
@@ -153,6 +156,7 @@ impl<'a> DatasetTopic<'a> {
             names,
             replaced: RangeSet::default(),
             pruned: &digest.pruned,
+            recovered: &digest.recovered,
             positions: positions.collect(),
             rewritten_from: BTreeMap::new(),
         }
@@ -210,6 +214,14 @@ impl<'a> DatasetTopic<'a> {
                     holding
                         .observations
                         .add(previous_ms, taken.offsets.start, settings);
+                }
+            }
+            for ((topic, partition), offsets) in self.recovered.get(&run.uuid).into_iter().flatten()
+            {
+                if self.names.contains(&**topic) {
+                    let own = holdings.entry(*partition).or_default();
+                    own.pruned = take(&mut own.pruned).without(offsets);
+                    own.held = take(&mut own.held).with(offsets);
                 }
             }
             if let Some(PrunedSpans { before_ms, spans }) = self.pruned.get(&run.uuid) {
