@@ -33,7 +33,10 @@ pub fn binary(commit: &str) -> Result<PathBuf> {
             // Release 0.1.0 optimises all its dependencies, which no test needs.
             .args(["--config", "profile.dev.package.'*'.opt-level=0"])
             .args(["--config", "profile.dev.debug=false"])
-            .env("CARGO_INCREMENTAL", "0");
+            .env("CARGO_INCREMENTAL", "0")
+            // Outside cargo, rustup would obey the toolchain file that some dependencies ship.
+            .env("RUSTC", Path::new(env!("CARGO")).with_file_name("rustc"))
+            .env_remove("RUSTC_WORKSPACE_WRAPPER");
         run(cargo.current_dir(work.path()))?;
         let built = work.path().join("target/debug/logferry");
         fs::copy(built, entry.join("logferry"))?;
