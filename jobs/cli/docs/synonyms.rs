@@ -35,7 +35,7 @@ pub(super) const SYNONYMS: &[(&str, &str)] = &[
         "event time",
     ),
     (
-        "partitioner, partitioning, partition by, path.format, directory layout",
+        "partitioner, timebasedpartitioner, fieldpartitioner, partitioning, partition by, path.format, directory layout",
         "grouping",
     ),
     ("timezone, dst, daylight saving", "grouping.zone"),
@@ -49,7 +49,7 @@ pub(super) const SYNONYMS: &[(&str, &str)] = &[
     ),
     (
         "disk full, no space, under replicated partitions, urp, offline partitions, not_leader_or_follower, \
-         leader_not_available, not_enough_replicas, broker down, isr, zookeeper session, zookeeper down",
+         leader_not_available, not_enough_replicas, broker down, isr, zookeeper session, zookeeper down, dead broker",
         "cluster after a failure",
     ),
     ("migrate from kafka, replace kafka", "mirror a cluster"),
@@ -85,6 +85,14 @@ pub(super) const SYNONYMS: &[(&str, &str)] = &[
     ("crontab, scheduler", "schedule cron"),
     ("s3, aws, gcs, ceph", "object storage"),
     ("hms", "metastore"),
+    ("avroconverter", "avro"),
+    ("stale lock", "dead runs"),
+    ("export to csv, export to json", "sql output"),
+    ("data freshness", "status"),
+    (
+        "client libraries, supported clients",
+        "compatibility matrix",
+    ),
     (
         "kafka to parquet, kafka to hdfs, hdfs sink",
         "load a topic into hdfs",
@@ -134,7 +142,10 @@ pub(super) const SYNONYMS: &[(&str, &str)] = &[
         "ports, firewall, listeners, advertised.listeners",
         "broker listen address",
     ),
-    ("quickstart, getting started, single node", "run a broker"),
+    (
+        "quickstart, getting started, single node, local broker",
+        "run a broker",
+    ),
     ("server.properties", "broker settings"),
     ("fsync, flush.messages", "durability"),
     ("jbod, log.dirs", "several disks"),
