@@ -43,15 +43,15 @@ impl Field {
         }
     }
 
+    const fn has_moved(&self) -> bool {
+        self.is_renamed || self.is_nested
+    }
+
     fn key(&self) -> String {
         format!(
             "{}{}",
             self.name,
-            if self.is_renamed || self.is_nested {
-                "_new"
-            } else {
-                ""
-            }
+            if self.has_moved() { "_new" } else { "" }
         )
     }
 
@@ -111,13 +111,20 @@ impl Field {
     }
 }
 
+/// The values that one column lacks. The alert counts each cause by itself.
+#[derive(Debug, Clone, Copy, Default)]
+struct Missing {
+    misfits: usize,
+    moved: usize,
+}
+
 struct Producer {
     world: Governed,
     format: &'static str,
     rng: Rng,
     fields: Vec<Field>,
-    /// The value of each field that a record has had.
-    sent: Vec<Vec<f64>>,
+    /// The value of each field that a record has had, and whether the field had moved by then.
+    sent: Vec<Vec<(f64, bool)>>,
 }
 
 impl Producer {
@@ -144,7 +151,7 @@ impl Producer {
                 .iter()
                 .map(|field| {
                     let (number, json) = field.value(self.rng.below(1_000));
-                    (number, (field.key(), json))
+                    ((number, field.has_moved()), (field.key(), json))
                 })
                 .unzip();
             self.sent.push(numbers);
@@ -177,8 +184,8 @@ _ => format!("syntax = \"proto3\"; message Event {{ {} }}", String::from_iter(se
         ));
     }
 
-    /// Returns the most values that any column lacks. It fails on a wrong one.
-    fn most_missing(&self, job: &Job, is_table: bool) -> usize {
+    /// Counts the values that each column lacks. It fails on a wrong one.
+    fn missing(&self, job: &Job, is_table: bool) -> Vec<Missing> {
         let names = Vec::from_iter(self.fields.iter().map(|field| field.name.as_str()));
         let rows = match is_table {
             true => pyiceberg(&json!([
@@ -190,17 +197,27 @@ _ => format!("syntax = \"proto3\"; message Event {{ {} }}", String::from_iter(se
             false => job.select(&names.join(", ")),
         };
         assert_eq!(rows.as_array().unwrap().len(), self.sent.len());
-        let mut missing = vec![0; names.len()];
+        let mut missing = vec![Missing::default(); names.len()];
         for (row, sent) in rows.as_array().unwrap().iter().zip(&self.sent) {
-            for (column, count) in missing.iter_mut().enumerate() {
-                if row[column].is_null() {
-                    *count += usize::from(column < sent.len());
-                } else {
-                    assert_eq!(row[column].as_f64(), sent.get(column).copied());
+            for (column, counts) in missing.iter_mut().enumerate() {
+                match (row[column].is_null(), sent.get(column)) {
+                    (true, Some((_, true))) => counts.moved += 1,
+                    (true, Some((_, false))) => counts.misfits += 1,
+                    (true, None) => {}
+                    (false, sent) => assert_eq!(row[column].as_f64(), sent.map(|sent| sent.0)),
                 }
             }
         }
-        missing.into_iter().max().unwrap()
+        missing
+    }
+}
+
+/// Returns true if the alert is up for each cause beyond the limit, and only if some column lacks more than that in all.
+fn is_right(is_healthy: bool, missing: &[Missing]) -> bool {
+    let mut columns = missing.iter();
+    match is_healthy {
+        true => columns.all(|lacks| lacks.misfits.max(lacks.moved) <= ALERT_RECORDS),
+        false => columns.any(|lacks| lacks.misfits + lacks.moved > ALERT_RECORDS),
     }
 }
 
@@ -244,11 +261,10 @@ fn follow_drift(usual: Range<u64>) {
                 "seed {seed}: {}",
                 loaded.stderr
             );
-            let missing = producer.most_missing(&old, is_table);
-            assert_eq!(
-                is_healthy(&old),
-                missing <= ALERT_RECORDS,
-                "seed {seed}: {missing} of {:?}",
+            let missing = producer.missing(&old, is_table);
+            assert!(
+                is_right(is_healthy(&old), &missing),
+                "seed {seed}: {missing:?} of {:?}",
                 producer.fields
             );
         }
@@ -266,7 +282,9 @@ fn follow_drift(usual: Range<u64>) {
             "seed {seed}: {} {}",
             reshaped.stderr, reshaped.json
         );
-        assert_eq!(producer.most_missing(&new, is_table), 0, "seed {seed}");
+        for lacks in producer.missing(&new, is_table) {
+            assert_eq!(lacks.misfits + lacks.moved, 0, "seed {seed}");
+        }
         new.verify();
     }
 }
