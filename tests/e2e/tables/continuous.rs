@@ -326,7 +326,13 @@ mod buckets {
         pause(Duration::from_secs(120));
         let requests = proxy.take_lines();
         println!("{} requests in two minutes", requests.len());
-        assert!((1..=20).contains(&requests.len()), "{requests:#?}");
+
+        // Two checks for changes may take ten requests each. The health is read only every five minutes, with up to 30.
+        let readings = requests.iter().filter(|line| line.ends_with("/failed"));
+        let readings = readings.count();
+        assert!(readings <= 1, "{requests:#?}");
+        let most = 20 + 30 * readings;
+        assert!((1..=most).contains(&requests.len()), "{requests:#?}");
         table.job.prints("status", &["--max-age=70s"]);
     }
 }
