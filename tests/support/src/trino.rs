@@ -100,6 +100,19 @@ impl Trino {
     /// # Errors
     /// If the statement fails.
     pub fn sql(&self, statement: &str) -> Result<Value> {
+        // A node that has just started announces its catalogs a few seconds later. Until then, nothing is run.
+        for _ in 0..60 {
+            match self.try_sql(statement) {
+                Err(error) if error.to_string().contains("NO_NODES_AVAILABLE") => {
+                    crate::process::pause_for(Duration::from_secs(1));
+                }
+                result => return result,
+            }
+        }
+        self.try_sql(statement)
+    }
+
+    fn try_sql(&self, statement: &str) -> Result<Value> {
         let url = format!("{}/v1/statement", self.url);
         let mut page = request(&["--data-raw", statement, &url])?;
         let mut rows = Vec::new();
