@@ -142,10 +142,7 @@ pub(super) const SYNONYMS: &[(&str, &str)] = &[
         "ports, firewall, listeners, advertised.listeners",
         "broker listen address",
     ),
-    (
-        "quickstart, getting started, single node, local broker",
-        "run a broker",
-    ),
+    ("quickstart, getting started, single node", "run a broker"),
     ("server.properties", "broker settings"),
     ("fsync, flush.messages", "durability"),
     ("jbod, log.dirs", "several disks"),
