@@ -7,6 +7,7 @@
 
 pub mod brokers;
 pub mod formats;
+pub mod inexact;
 pub mod position;
 pub mod process;
 pub mod shutdown;

@@ -64,9 +64,9 @@ pub struct Sql {
     /// In CSV, leave text as it is even if a spreadsheet would run it as a formula.
     #[arg(long, requires = "output")]
     pub exact: bool,
-    /// In JSON, print bytes in base64, as `produce --schema` reads them.
+    /// Keep the nanoseconds of timestamps, and print bytes in JSON as base64, so that `produce --schema` gets the exact values.
     #[arg(long, conflicts_with = "into")]
-    pub base64: bool,
+    pub lossless: bool,
     /// Exit with 76 if the answer is incomplete, as the warnings say.
     #[arg(long)]
     pub strict: bool,

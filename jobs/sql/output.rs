@@ -8,6 +8,7 @@ use loader_sql::arrow::datatypes::SchemaRef;
 use loader_sql::arrow::error::ArrowError;
 use loader_sql::arrow::ipc::writer::StreamWriter;
 use loader_sql::json;
+use logferry_common::inexact;
 use logferry_common::sql::OutputFormat;
 use parquet::arrow::ArrowWriter;
 use parquet::basic::{Compression, ZstdLevel};
@@ -27,7 +28,7 @@ pub(crate) struct Style {
 
 pub(crate) enum Encoder {
     Table(Table),
-    Json { has_base64: bool },
+    Json { has_base64: bool, is_inexact: bool },
     Csv(Csv),
     Arrow(Box<StreamWriter<Vec<u8>>>),
     Parquet(Box<ArrowWriter<Vec<u8>>>),
@@ -56,8 +57,16 @@ impl Encoder {
             }
             _ => Self::Json {
                 has_base64: style.has_base64,
+                is_inexact: false,
             },
         })
+    }
+
+    /// Gives all further lines of JSON the mark of [`inexact`].
+    pub(crate) const fn mark_as_inexact(&mut self) {
+        if let Self::Json { is_inexact, .. } = self {
+            *is_inexact = true;
+        }
     }
 
     /// Returns the next bytes. With `is_urgent`, a table does not wait for more rows to align with these.
@@ -69,10 +78,16 @@ impl Encoder {
         match self {
             Self::Table(table) => table.encode(rows, is_urgent),
             Self::Csv(csv) => csv.encode(rows),
-            Self::Json { has_base64 } => {
+            Self::Json {
+                has_base64,
+                is_inexact,
+            } => {
                 let mut lines = Vec::new();
                 json::for_each_with(&StructArray::from(rows.clone()), *has_base64, |row| {
                     lines.extend_from_slice(row);
+                    if *is_inexact {
+                        inexact::mark(&mut lines);
+                    }
                     lines.push(b'\n');
                 })?;
                 Ok(lines)

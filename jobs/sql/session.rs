@@ -11,8 +11,8 @@ use futures::TryStreamExt as _;
 use loader_job::failure::{Failure, Outcome};
 use loader_job::text::counted;
 use loader_pipeline::error::Exit;
-use loader_sql::arrow::array::AsArray as _;
-use loader_sql::{Engine, FollowSettings, Observer, Settings};
+use loader_sql::arrow::array::{AsArray as _, RecordBatch};
+use loader_sql::{Answer, Engine, FollowSettings, Observer, Settings};
 use logferry_common::sql::{OutputFormat, Sources, Sql};
 use tokio::io::Interest;
 use tokio::net::unix::pipe;
@@ -68,7 +68,7 @@ impl Session {
         }
         let progress = Arc::new(Progress::new());
         let mut settings = settings::engine(&arguments, sources);
-        settings.settles_types = is_binary;
+        settings.settles_types = is_binary || arguments.lossless;
         settings.observer = Arc::<Progress>::clone(&progress);
         Engine::new(settings.clone()).map_err(failure)?;
         Ok(Self {
@@ -173,7 +173,7 @@ impl Session {
     const fn style(&self) -> Style {
         Style {
             is_exact: self.arguments.exact,
-            has_base64: self.arguments.base64,
+            has_base64: self.arguments.lossless,
         }
     }
 
@@ -241,6 +241,27 @@ impl Session {
         ended
     }
 
+    /// Says why `produce --schema` would not get the selected values from these rows in JSON.
+    fn inexactness(&self, answer: &Answer, rows: &RecordBatch) -> Option<String> {
+        if !self.arguments.lossless
+            && let Some(column) = answer.base64_lookalike(rows)
+        {
+            return Some(format!(
+                "the bytes in `{column}` are printed as text, which `produce --schema` cannot tell from base64; \
+                 add --lossless for that, or select `::text` if they are text"
+            ));
+        }
+
+        let column = answer.rounded_times(rows)?;
+        let remedy = match self.arguments.lossless {
+            true => "`logferry cat --output json` prints their nanoseconds",
+            false => "add --lossless to keep their nanoseconds",
+        };
+        Some(format!(
+            "the times in `{column}` are rounded to microseconds; {remedy}"
+        ))
+    }
+
     async fn print(&self, statement: &str) -> Result<(), Failure> {
         let started = Instant::now();
         let engine = self.engine()?;
@@ -264,18 +285,14 @@ impl Session {
         // A signal is the usual end of an endless stream, which must then stay readable.
         let has_end = self.follow.as_ref().is_none_or(|follow| follow.once);
         let mut guard = TruncationGuard::new(self.format == OutputFormat::Arrow && has_end);
-        let mut may_be_misread = self.format == OutputFormat::Json
-            && !self.arguments.base64
-            && !io::stdout().is_terminal();
+        let mut may_be_misread = self.format == OutputFormat::Json && !io::stdout().is_terminal();
         while count <= max_rows
             && let Some(rows) = answer.try_next().await.map_err(failure)?
         {
-            if may_be_misread && let Some(column) = answer.base64_lookalike(&rows) {
+            if may_be_misread && let Some(warning) = self.inexactness(&answer, &rows) {
                 may_be_misread = false;
-                self.progress.warn(&format!(
-                    "the bytes in `{column}` are printed as text, which `produce --schema` would mistake for base64; \
-                     add --base64 for that, or select `::text` if they are text"
-                ));
+                encoder.mark_as_inexact();
+                self.progress.warn(&warning);
             }
 
             let shown = rows.slice(0, rows.num_rows().min(max_rows - count));

@@ -13,6 +13,7 @@ pub(crate) fn engine(arguments: &Sql, sources: Sources) -> Settings {
     settings.parameters = arguments.param.iter().cloned().collect();
     settings.files = arguments.table.iter().cloned().collect();
     settings.returns_typed_times = arguments.typed_times;
+    settings.keeps_nanoseconds = arguments.lossless;
     settings.shows_tombstones = arguments.tombstones;
     settings.time_zone.clone_from(&arguments.time_zone);
     settings.spill_dir.clone_from(&arguments.spill_dir);

@@ -6,6 +6,7 @@
 //! ```
 //! No length is trusted: each one is checked against the bytes that are left.
 
+mod column_spelling;
 pub(crate) mod compatibility;
 mod defaults;
 pub mod files;

@@ -156,6 +156,15 @@ impl Encoder {
         Ok(Self { encoding, prefix })
     }
 
+    /// Returns true if the schema reads some text as base64, or keeps the nanoseconds of a Protobuf time.
+    pub(super) fn needs_exact_values(&self) -> bool {
+        match &self.encoding {
+            Encoding::Avro(schema) => schema.has_plain_bytes(),
+            Encoding::Protobuf(schema, message) => schema.has_bytes_or_times(*message),
+            Encoding::Json => false,
+        }
+    }
+
     /// Returns the record's value, or the reason that the JSON does not fit. A JSON Schema is not checked.
     pub(in crate::cli) fn encode(&self, json: &str) -> Result<Vec<u8>, String> {
         let mut value = self.prefix.clone();

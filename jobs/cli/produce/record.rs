@@ -5,6 +5,7 @@ use broker_client::protocol::ids::TopicName;
 use bytes::Bytes;
 use loader_pipeline::decode::json;
 use loader_pipeline::job::RecordFormat;
+use logferry_common::inexact;
 use serde::de::IgnoredAny;
 use serde_json::{Map, Value};
 
@@ -15,12 +16,33 @@ use super::{Encoder, InputFormat, Produce};
 
 impl Produce {
     pub(super) fn record(&self, topic: &TopicName, line: Bytes) -> Result<ProducerRecord, BadLine> {
+        let line = self.unmarked(line)?;
         if self.format == InputFormat::Records {
             return self.replayed_record(topic, &line);
         }
         let mut record = self.record_with_text_key(topic, line)?;
         self.serialize_key(&mut record)?;
         Ok(record)
+    }
+
+    /// Removes the mark of [`inexact`] from a line, and refuses the line if the schema would misread it.
+    fn unmarked(&self, line: Bytes) -> Result<Bytes, BadLine> {
+        let unmarked = inexact::without_mark(&line).filter(|_| self.format != InputFormat::Lines);
+        let Some(unmarked) = unmarked else {
+            return Ok(line);
+        };
+
+        if self
+            .encoder
+            .as_ref()
+            .is_some_and(Encoder::needs_exact_values)
+        {
+            return Err(BadLine::new(
+                "was printed by `sql` with bytes as text or with rounded times, so the record would get other values",
+                "add --lossless to `sql`, or follow its warning",
+            ));
+        }
+        Ok(unmarked.into())
     }
 
     /// Applies `--key-format` to a key that is text.
@@ -136,7 +158,7 @@ fn encode(encoder: &Encoder, line: &[u8]) -> Result<Bytes, BadLine> {
         let remedy = if mentions(&["_topic", "_rest"]) {
             "correct the line or the schema; in `sql`, select the schema's fields instead of `*`"
         } else if mentions(&["bytes", "fixed", "base64"]) {
-            "correct the line or the schema; bytes must be in base64, which `sql` prints with --base64"
+            "correct the line or the schema; bytes must be in base64, which `sql` prints with --lossless"
         } else {
             "correct the line or the schema"
         };

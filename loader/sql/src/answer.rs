@@ -3,6 +3,7 @@
 use std::fmt;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::task::{Context, Poll};
 
 use datafusion::arrow::array::RecordBatch;
@@ -12,7 +13,7 @@ use futures::{Stream, StreamExt as _};
 use crate::error::Error;
 use crate::json;
 use crate::observer::Omissions;
-use crate::table::Batches;
+use crate::table::{Batches, fine_times};
 
 /// A stream of Arrow batches. Dropping it stops the statement, and gives the observer its last warnings.
 pub struct Answer {
@@ -51,6 +52,18 @@ impl Answer {
         let (field, _) = columns.find(|(field, values)| {
             may_be_field(field.name()) && json::has_base64_lookalike(values)
         })?;
+        Some(field.name())
+    }
+
+    /// Returns a column with times that may have lost their nanoseconds. Whole seconds, such as truncated times, do not count.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn rounded_times<'a>(&self, rows: &'a RecordBatch) -> Option<&'a str> {
+        if !self.omissions.has_rounded_times.load(Ordering::Relaxed) {
+            return None;
+        }
+        let mut columns = rows.schema_ref().fields().iter().zip(rows.columns());
+        let (field, _) = columns.find(|(_, values)| fine_times::has_fractions(values))?;
         Some(field.name())
     }
 

@@ -80,6 +80,7 @@ impl Catalog {
                 mentions,
                 time_zone: settings.time_zone.clone(),
                 shows_tombstones: settings.shows_tombstones,
+                keeps_nanoseconds: settings.keeps_nanoseconds,
             },
             omissions: Omissions::new(&settings.observer),
         }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 
 use broker_common::sync::Mutex;
 
@@ -30,6 +31,8 @@ impl Observer for LoggingObserver {}
 pub(crate) struct Omissions {
     pub(crate) observer: Arc<dyn Observer>,
     pub(crate) pending: Mutex<PendingOmissions>,
+    /// True once a scan has rounded a time to microseconds.
+    pub(crate) has_rounded_times: AtomicBool,
 }
 
 #[derive(Debug, Clone, Default)]
@@ -44,6 +47,7 @@ impl Omissions {
         Arc::new(Self {
             observer: Arc::clone(observer),
             pending: Mutex::default(),
+            has_rounded_times: AtomicBool::default(),
         })
     }
 

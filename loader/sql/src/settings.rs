@@ -32,6 +32,8 @@ pub struct Settings {
     pub returns_typed_times: bool,
     /// Reads the rows that may widen a type before a query returns any, so that the types hold all values. Default false.
     pub settles_types: bool,
+    /// Widens a column of microseconds to nanoseconds if a record has a finer time. Default false, which rounds it down.
+    pub keeps_nanoseconds: bool,
     /// If false, a job's table is its dataset alone, and needs no broker. Default true.
     pub reads_tails: bool,
     /// Gives each tombstone of a topic a row of nulls with its coordinates. Default false.
@@ -64,6 +66,7 @@ impl Settings {
             files: BTreeMap::new(),
             returns_typed_times: false,
             settles_types: false,
+            keeps_nanoseconds: false,
             reads_tails: true,
             shows_tombstones: false,
             time_zone: "UTC".to_owned(),

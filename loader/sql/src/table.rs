@@ -12,6 +12,7 @@ mod columns;
 mod data_file;
 mod equalities;
 mod fields;
+pub(crate) mod fine_times;
 mod keys;
 mod local_file;
 mod log;
@@ -88,6 +89,7 @@ pub(crate) struct TableOptions {
     pub(crate) mentions: Arc<Mentions>,
     pub(crate) time_zone: String,
     pub(crate) shows_tombstones: bool,
+    pub(crate) keeps_nanoseconds: bool,
 }
 
 impl Table {
@@ -154,13 +156,7 @@ impl Table {
                 .chain(raw),
             &keys,
         );
-        let fields = Arc::new(RecordFields::new(
-            name,
-            schema,
-            &runs,
-            &options.mentions,
-            omissions,
-        ));
+        let fields = Arc::new(RecordFields::new(name, schema, &runs, options, omissions));
         let shows_tombstones = options.shows_tombstones && archive.is_none();
         let has_inferred_types = archive.is_none()
             && plan.is_some_and(|plan| {
@@ -204,7 +200,7 @@ impl Table {
                 name,
                 Arc::clone(&schema),
                 &[],
-                &options.mentions,
+                options,
                 omissions,
             )),
             schema,

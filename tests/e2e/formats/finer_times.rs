@@ -25,6 +25,12 @@ fn assert_rounds(job: &Job) {
         "{time}"
     );
     assert_has(&rows[0]["_rest"].to_string(), "22:14:15.123456789");
+
+    // Only a time with a date has a type of nanoseconds.
+    if time.contains('T') {
+        let rows = json_lines(&mut job.sql(&["--lossless"], "select time from job"));
+        assert_has(&rows[0]["time"].to_string(), "22:14:15.123456789");
+    }
 }
 
 #[test]

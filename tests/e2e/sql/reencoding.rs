@@ -3,6 +3,8 @@
 use std::fs;
 use std::process::Command;
 
+use tempfile::TempDir;
+
 use super::{fails, printed, sql};
 use crate::harness::{OurBroker, assert_has, logferry};
 
@@ -21,73 +23,147 @@ const PROTOBUF_LINES: &str = r#"{"key": "YWJjZA==", "parts": ["YWJjZA=="]}
 {"key": "/w==", "parts": [""]}
 "#;
 
-#[test]
-fn bytes_pass_through_sql_in_base64_and_are_not_misread_in_silence() {
-    let broker = OurBroker::start();
-    let directory = tempfile::tempdir().unwrap();
-    let write = |name: &str, text: &str| {
+const TRIP: &str = r#"syntax = "proto3";
+    import "google/protobuf/duration.proto";
+    import "google/protobuf/timestamp.proto";
+    enum Mode { WALK = 0; RAIL = 1; }
+    message Leg { google.protobuf.Timestamp ended = 1; google.protobuf.Duration wait = 2; }
+    message Trip {
+        google.protobuf.Timestamp began = 1;
+        repeated Leg legs = 2;
+        Mode mode = 3;
+        map<string, google.protobuf.Duration> delays = 4;
+    }"#;
+const TRIP_LINES: &str = r#"{"began": "2026-05-01T10:00:00.5Z", "mode": "RAIL"}
+{"began": "2026-05-01T10:00:01.123456789Z", "mode": 7, "delays": {"a": "-0.000000001s"}, "legs": [{"ended": "2026-05-01T11:00:00.999999999Z", "wait": "315576000000.000000001s"}, {}]}
+"#;
+
+/// A broker whose topic `source` has some lines, encoded with one schema.
+struct Scene {
+    broker: OurBroker,
+    directory: TempDir,
+    format: &'static str,
+    schema_flag: String,
+}
+
+impl Scene {
+    fn new(format: &'static str, schema: &str, lines: &str) -> Self {
+        let directory = tempfile::tempdir().unwrap();
+        let name = if format == "avro" {
+            "a.avsc"
+        } else {
+            "p.proto"
+        };
         let path = directory.path().join(name);
-        fs::write(&path, text).unwrap();
-        path.display().to_string()
-    };
-    let command = |arguments: &[&str]| -> Command {
-        let mut command = logferry();
-        command.args(arguments).args(["--brokers", &broker.address]);
-        command
-    };
+        fs::write(&path, schema).unwrap();
 
-    for (format, file, schema, lines, columns) in [
-        (
-            "avro",
-            "a.avsc",
-            AVRO,
-            AVRO_LINES,
-            "key, digest, parts, count",
-        ),
-        (
-            "protobuf",
-            "p.proto",
-            PROTOBUF,
-            PROTOBUF_LINES,
-            "key, parts",
-        ),
-    ] {
-        let schema = format!("--schema={}", write(file, schema));
-        let produce = |topic: &str, lines: &str| {
-            broker.create_topic(topic, 1, &[]);
-            let file = write("lines", lines);
-            command(&["produce", topic, &schema, "--framing=bare", "--file", &file])
+        let scene = Self {
+            broker: OurBroker::start(),
+            directory,
+            format,
+            schema_flag: format!("--schema={}", path.display()),
         };
-        let select = |columns: &str, more: &[&str]| {
-            let options = [&["--format", format, &schema, "--framing=bare"], more].concat();
-            let statement = format!("select {columns} from {format} order by _offset");
-            printed(sql(&broker.address, &options, &statement))
-        };
-        let stored = |topic: &str| command(&["cat", topic]).output().unwrap().stdout;
-        printed(produce(format, lines));
-
-        let (as_text, warning) = select(columns, &[]);
-        assert_has(&warning, "`key`");
-        assert_has(&warning, "--base64");
-        assert_has(&select("parts", &[]).1, "`parts`");
-        assert_eq!(select("_value as value, _offset", &[]).1, "");
-        let refused = produce(
-            &format!("{format}.refused"),
-            as_text.lines().last().unwrap(),
-        );
-        fails(refused, 65, &["--base64"]);
-
-        let everything = select("*", &["--base64"]).0;
-        fails(
-            produce(&format!("{format}.all"), &everything),
-            65,
-            &["instead of `*`"],
-        );
-
-        let (in_base64, warning) = select(columns, &["--base64"]);
-        assert_eq!(warning, "");
-        let again = format!("{format}.again");
-        printed(produce(&again, &in_base64));
-        assert_eq!(stored(&again), stored(format));
+        printed(scene.encode("source", lines));
+        scene
     }
+
+    fn produce(&self, topic: &str, lines: &str) -> Command {
+        self.broker.create_topic(topic, 1, &[]);
+        let file = self.directory.path().join("lines");
+        fs::write(&file, lines).unwrap();
+
+        let mut command = logferry();
+        command.args(["produce", topic, "--brokers", &self.broker.address]);
+        command.arg("--file").arg(file);
+        command
+    }
+
+    fn encode(&self, topic: &str, lines: &str) -> Command {
+        let mut command = self.produce(topic, lines);
+        command.args([&self.schema_flag, "--framing=bare"]);
+        command
+    }
+
+    fn sql(&self, statement: &str, flags: &[&str]) -> Command {
+        let options = ["--format", self.format, &self.schema_flag, "--framing=bare"];
+        sql(&self.broker.address, &[&options, flags].concat(), statement)
+    }
+
+    /// Returns the rows and the warnings.
+    fn select(&self, columns: &str, flags: &[&str]) -> (String, String) {
+        printed(self.sql(&format!("select {columns} from source"), flags))
+    }
+
+    fn stored(&self, topic: &str) -> Vec<u8> {
+        let arguments = ["cat", topic, "--brokers", &self.broker.address];
+        logferry().args(arguments).output().unwrap().stdout
+    }
+
+    /// Checks that the plain output is refused before anything is sent, and that the refusal's advice gives the same records.
+    fn replays_only_exactly(&self, columns: &str, inexact_column: &str) {
+        let (inexact, warning) = self.select(columns, &[]);
+        assert_has(&warning, inexact_column);
+        assert_has(&warning, "--lossless");
+        fails(
+            self.encode("refused", &inexact),
+            65,
+            &["line 1", "--lossless"],
+        );
+        assert_eq!(self.stored("refused"), b"");
+
+        let (exact, warning) = self.select(columns, &["--lossless"]);
+        assert_eq!(warning, "");
+        printed(self.encode("again", &exact));
+        assert_eq!(self.stored("again"), self.stored("source"));
+    }
+}
+
+#[test]
+fn bytes_pass_through_sql_exactly_or_not_at_all() {
+    for (format, schema, lines, columns) in [
+        ("avro", AVRO, AVRO_LINES, "key, digest, parts, count"),
+        ("protobuf", PROTOBUF, PROTOBUF_LINES, "key, parts"),
+    ] {
+        let scene = Scene::new(format, schema, lines);
+        scene.replays_only_exactly(columns, "`key`");
+
+        assert_has(&scene.select("parts", &[]).1, "`parts`");
+        assert_eq!(scene.select("_value as value, _offset", &[]).1, "");
+
+        let everything = scene.select("*", &["--lossless"]).0;
+        fails(scene.encode("all", &everything), 65, &["instead of `*`"]);
+    }
+}
+
+#[test]
+fn bytes_as_text_can_still_be_sent_as_text() {
+    let scene = Scene::new("protobuf", PROTOBUF, PROTOBUF_LINES);
+    let lines = printed(scene.sql("select key from source limit 1", &[])).0;
+
+    let mut as_json = scene.produce("json", &lines);
+    as_json.arg("--format=json");
+    printed(as_json);
+    assert_eq!(scene.stored("json"), b"{\"key\":\"abcd\"}\n");
+
+    let with_text = Scene::new("protobuf", &PROTOBUF.replace("bytes", "string"), &lines);
+    assert_eq!(with_text.select("key", &[]).0, "{\"key\":\"abcd\"}\n");
+}
+
+#[test]
+fn nanoseconds_durations_and_unnamed_enum_values_pass_through_sql() {
+    let scene = Scene::new("protobuf", TRIP, TRIP_LINES);
+    scene.replays_only_exactly("began, legs, mode, delays", "`began`");
+
+    assert_has(&scene.select("legs as renamed", &[]).1, "`renamed`");
+    assert_eq!(scene.select("date_trunc('hour', began) as hour", &[]).1, "");
+}
+
+#[test]
+fn nanoseconds_beside_a_time_of_the_year_one_are_refused() {
+    let lines = format!("{TRIP_LINES}{{\"began\": \"0001-01-01T00:00:00Z\"}}\n");
+    let scene = Scene::new("protobuf", TRIP, &lines);
+
+    assert_has(&scene.select("began", &[]).0, "0001-01-01T00:00:00Z");
+    let exact = scene.sql("select began from source", &["--lossless"]);
+    fails(exact, 2, &["1678 to 2261", "logferry cat"]);
 }

@@ -1,6 +1,6 @@
 //! A linked Protobuf schema in the form that decoding needs.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use prost_reflect::prost::Message as _;
 use prost_reflect::prost_types::DescriptorProto;
@@ -9,7 +9,7 @@ use prost_reflect::{
     ReflectMessage as _,
 };
 
-use super::files;
+use super::{column_spelling, files};
 use crate::SchemaBundle;
 
 /// A file and its imports.
@@ -375,7 +375,27 @@ impl Schema {
         }
     }
 
-    /// Appends the bytes of a message that is given in Protobuf's JSON mapping.
+    /// Returns true if a message has bytes or a `Timestamp`, at any depth.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn has_bytes_or_times(&self, id: MessageId) -> bool {
+        let mut seen = BTreeSet::from([id]);
+        let mut open = vec![id];
+        while let Some(message) = open.pop().map(|id| self.message(id)) {
+            let mut kinds = message.fields.iter().map(|field| field.kind);
+            let parts = kinds.clone().filter_map(Kind::message);
+            open.extend(parts.filter(|part| seen.insert(*part)));
+
+            if message.meaning == Some(WellKnown::Timestamp)
+                || kinds.any(|kind| kind == Kind::Bytes)
+            {
+                return true;
+            }
+        }
+        false
+    }
+
+    /// Appends the bytes of a message that is given in Protobuf's JSON mapping, or with the values of its columns.
     ///
     /// # Errors
     /// The JSON does not fit the message.
@@ -385,9 +405,16 @@ impl Schema {
             .parent_pool()
             .get_message_by_name(&self.message(id).name);
         let descriptor = descriptor.ok_or("the schema lacks the message")?;
-        let mut from = serde_json::Deserializer::from_str(json);
-        let message = DynamicMessage::deserialize(descriptor, &mut from)
-            .and_then(|message| from.end().map(|()| message));
+        let parse = |json: &str| {
+            let mut from = serde_json::Deserializer::from_str(json);
+            let message = DynamicMessage::deserialize(descriptor.clone(), &mut from)?;
+            from.end().map(|()| message)
+        };
+
+        let message = parse(json).or_else(|error| {
+            let mapped = column_spelling::in_json_mapping(&descriptor, json);
+            mapped.map_or(Err(error), |json| parse(&json))
+        });
         let bytes = message
             .map_err(|error| error.to_string().replace("line 1 column", "column"))?
             .encode_to_vec();

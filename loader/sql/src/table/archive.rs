@@ -17,7 +17,7 @@ use loader_pipeline::dataset::{DatasetFile, OpenDataset, TableContents};
 use loader_rows::columns::{OFFSET, PARTITION, TIMESTAMP, TOPIC, TableSchema};
 use loader_rows::conform::field_id;
 use loader_rows::partitioner::{EventTimeSource, Grouping, TimeUnit};
-use loader_rows::untaken::OTHERS;
+use loader_rows::untaken::{Kind, OTHERS};
 
 use super::columns;
 use super::data_file::{Coordinates, DataFile};
@@ -346,7 +346,7 @@ fn data_files(
             path: [&directory, "/", &file.path].concat(),
             schema: Arc::clone(schema),
 
-            has_leftovers: run.unknown_fields > 0,
+            has_leftovers: run.unknown_fields > 0 || run.untaken.total(Kind::RoundedTimes) > 0,
             coordinates: Coordinates::of(&file.ranges, topics),
             event_time_ms: source.event_time_ms().filter(|_| is_bounded),
             has_unknown_times,

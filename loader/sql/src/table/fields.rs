@@ -7,6 +7,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use broker_common::sync::Mutex;
 use datafusion::arrow::array::{
@@ -21,8 +22,8 @@ use loader_rows::field_counts::type_at;
 use loader_rows::merge::{member, merged_json};
 
 use super::merge::ColumnMerge;
-use super::types;
 use super::whole_record::{RecordLayout, WHOLE_RECORD};
+use super::{TableOptions, fine_times, types};
 use crate::json;
 use crate::observer::Omissions;
 use crate::statement::{Mentions, Selection};
@@ -43,6 +44,7 @@ pub(crate) struct RecordFields {
     /// The same for the fields that belong inside a struct column, which lacks them because it cannot grow.
     promoted: BTreeSet<(String, String)>,
     mentions: Arc<Mentions>,
+    keeps_nanoseconds: bool,
     /// The types that hold all values so far, where they differ from the stored ones.
     learnt: Arc<Mutex<BTreeMap<String, DataType>>>,
     /// Set if the statement names [`WHOLE_RECORD`].
@@ -86,9 +88,10 @@ impl RecordFields {
         table: &str,
         stored: SchemaRef,
         runs: &[&TableSchema],
-        mentions: &Arc<Mentions>,
+        options: &TableOptions,
         omissions: &Arc<Omissions>,
     ) -> Self {
+        let mentions = &options.mentions;
         let rest = runs.iter().find_map(|run| run.rest_column.clone());
         let (mut keys, mut sought_in_rest) = (HashMap::new(), BTreeMap::new());
         let mut renamed = BTreeSet::new();
@@ -122,6 +125,7 @@ impl RecordFields {
             renamed,
             promoted: promoted_columns(runs, mentions),
             mentions: Arc::clone(mentions),
+            keeps_nanoseconds: options.keeps_nanoseconds,
             learnt: Arc::default(),
             omissions: Arc::clone(omissions),
         }
@@ -166,6 +170,8 @@ impl RecordFields {
                 .iter()
                 .any(|(_, path)| root(path) == column.name())
             || (self.is_rest(column) && !self.copied_to_rest().is_empty())
+            || (self.keeps_nanoseconds
+                && fine_times::in_nanoseconds(column.data_type()) != *column.data_type())
     }
 
     /// Gives the renamed fields columns of their own, whose types a survey then finds. Returns true if the survey must
@@ -327,6 +333,9 @@ impl RecordFields {
             widening += 1;
         }
         let merged = merge.merge(&stored, &leftovers, wanted, selection)?;
+        if merge.has_rounded_times {
+            self.learn_of_finer_times(name, wanted);
+        }
         self.omissions.add(
             &self.table,
             &format!("values of `{name}` that its type does not hold exactly"),
@@ -340,6 +349,17 @@ impl RecordFields {
             },
         );
         Ok(merged)
+    }
+
+    fn learn_of_finer_times(&self, name: &str, present: &DataType) {
+        self.omissions
+            .has_rounded_times
+            .store(true, Ordering::Relaxed);
+        if self.keeps_nanoseconds {
+            let mut learnt = self.learnt.lock();
+            let finer = fine_times::in_nanoseconds(learnt.get(name).unwrap_or(present));
+            learnt.insert(name.to_owned(), finer);
+        }
     }
 
     fn learn(&self, name: &str, present: &DataType, json: &str) {

@@ -10,11 +10,14 @@ use datafusion::arrow::array::{
 use datafusion::arrow::buffer::{NullBuffer, OffsetBuffer};
 use datafusion::arrow::compute::kernels::zip::zip;
 use datafusion::arrow::compute::{cast, is_not_null, take};
+use datafusion::arrow::datatypes::DataType::Timestamp;
+use datafusion::arrow::datatypes::TimeUnit::{Microsecond, Nanosecond};
 use datafusion::arrow::datatypes::{DataType, FieldRef, Fields, Int64Type};
 use datafusion::arrow::error::ArrowError;
 use loader_rows::decode::json::{elements, members, string_of};
 use loader_rows::merge::merged_json;
 
+use super::fine_times;
 use crate::json::{self, JSON};
 use crate::statement::Selection;
 
@@ -25,6 +28,8 @@ type Leftovers<'a> = [Option<&'a str>];
 pub(super) struct ColumnMerge {
     /// The values that the wanted type does not hold exactly.
     pub(super) misfits: u64,
+    /// True if a leftover has the exact form of a time in microseconds.
+    pub(super) has_rounded_times: bool,
 }
 
 impl ColumnMerge {
@@ -178,8 +183,18 @@ impl ColumnMerge {
                 .filter(|number| number.unsigned_abs() > 1 << f64::MANTISSA_DIGITS)
                 .count() as u64;
         }
-        let mut merged = cast(stored, wanted)?;
         let texts = StringArray::from_iter(leftovers.iter().map(|json| text_for(wanted, (*json)?)));
+        let mut merged = match (stored.data_type(), wanted) {
+            (Timestamp(Microsecond, _), Timestamp(Nanosecond, _)) => {
+                fine_times::exact(stored, &texts, wanted)?
+            }
+            (Timestamp(Microsecond, _), Timestamp(Microsecond, _)) => {
+                self.has_rounded_times |=
+                    (0..stored.len()).any(|row| stored.is_valid(row) && texts.is_valid(row));
+                cast(stored, wanted)?
+            }
+            _ => cast(stored, wanted)?,
+        };
         if texts.null_count() < texts.len() {
             merged = zip(&is_not_null(&merged)?, &merged, &cast(&texts, wanted)?)?;
         }
@@ -199,7 +214,7 @@ impl ColumnMerge {
 /// Returns the text from which a cast gives a JSON value exactly, or else null.
 fn text_for<'a>(wanted: &DataType, json: &'a str) -> Option<Cow<'a, str>> {
     let fits = match wanted {
-        DataType::Utf8 | DataType::Timestamp(..) | DataType::Date32 => return string_of(json),
+        DataType::Utf8 | Timestamp(..) | DataType::Date32 => return string_of(json),
         DataType::Boolean => matches!(json, "true" | "false"),
         DataType::Decimal128(_, scale) => {
             !json.contains(['e', 'E'])

@@ -1,0 +1,62 @@
+//! Times that are finer than their column of microseconds. The rest column has their exact text.
+
+use std::sync::Arc;
+
+use datafusion::arrow::array::{Array, ArrayRef, AsArray as _, StringArray, make_array};
+use datafusion::arrow::compute::kernels::zip::zip;
+use datafusion::arrow::compute::{cast, is_not_null};
+use datafusion::arrow::datatypes::{DataType, FieldRef, TimeUnit, TimestampMicrosecondType};
+use datafusion::arrow::error::ArrowError;
+use datafusion::error::DataFusionError;
+
+use crate::error::Error;
+
+/// Returns the same type with nanoseconds in place of microseconds, at any depth.
+pub(super) fn in_nanoseconds(known: &DataType) -> DataType {
+    let finer = |field: &FieldRef| {
+        let data_type = in_nanoseconds(field.data_type());
+        Arc::new(field.as_ref().clone().with_data_type(data_type))
+    };
+    match known {
+        DataType::Timestamp(TimeUnit::Microsecond, zone) => {
+            DataType::Timestamp(TimeUnit::Nanosecond, zone.clone())
+        }
+        DataType::List(element) => DataType::List(finer(element)),
+        DataType::Struct(fields) => DataType::Struct(fields.iter().map(finer).collect()),
+        other => other.clone(),
+    }
+}
+
+/// Returns the `stored` times with the `wanted` type of nanoseconds, each from its exact text if it has one.
+///
+/// # Errors
+/// A time is outside the range of that type.
+pub(super) fn exact(
+    stored: &ArrayRef,
+    texts: &StringArray,
+    wanted: &DataType,
+) -> Result<ArrayRef, ArrowError> {
+    let rounded = cast(stored, wanted)?;
+    if rounded.null_count() > stored.null_count() {
+        let refusal = Error::refused(
+            "a column has nanoseconds and also a time outside the years 1678 to 2261, and no type holds both",
+            "to replay such records, use `logferry cat --output json` in place of `sql`",
+        );
+        return Err(ArrowError::ExternalError(Box::new(DataFusionError::from(
+            refusal,
+        ))));
+    }
+
+    let exact = cast(texts, wanted)?;
+    zip(&is_not_null(&exact)?, &exact, &rounded)
+}
+
+/// Returns true if some values, at any depth, are times in microseconds that do not fall on a whole second.
+pub(crate) fn has_fractions(values: &dyn Array) -> bool {
+    if let Some(times) = values.as_primitive_opt::<TimestampMicrosecondType>() {
+        return times.iter().flatten().any(|time| time % 1_000_000 != 0);
+    }
+    let data = values.to_data();
+    let mut children = data.child_data().iter().cloned().map(make_array);
+    children.any(|child| has_fractions(&child))
+}
