@@ -101,15 +101,13 @@ impl Trino {
     /// If the statement fails.
     pub fn sql(&self, statement: &str) -> Result<Value> {
         // A node that has just started announces its catalogs a few seconds later. Until then, nothing is run.
-        for _ in 0..60 {
-            match self.try_sql(statement) {
-                Err(error) if error.to_string().contains("NO_NODES_AVAILABLE") => {
-                    crate::process::pause_for(Duration::from_secs(1));
-                }
-                result => return result,
-            }
-        }
-        self.try_sql(statement)
+        let mut result = Ok(Value::Null);
+        crate::wait_until(Duration::from_mins(1), || {
+            result = self.try_sql(statement);
+            !matches!(&result, Err(error) if error.to_string().contains("NO_NODES_AVAILABLE"))
+        })
+        .with_context(|| format!("{statement}: Trino has no node with this catalog"))?;
+        result
     }
 
     fn try_sql(&self, statement: &str) -> Result<Value> {
