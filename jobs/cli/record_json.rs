@@ -46,12 +46,8 @@ pub(super) fn spaced(compact: &[u8]) -> Vec<u8> {
 
 /// Returns the bytes that compact JSON of the form `{"hex":"…"}` stands for.
 pub(super) fn from_hex_object(compact: &[u8]) -> Option<Vec<u8>> {
-    let digits = compact
-        .strip_prefix(br#"{"hex":""#)?
-        .strip_suffix(br#""}"#)?;
-    let digit = |digit: &u8| u8::try_from(char::from(*digit).to_digit(16)?).ok();
-    let byte = |pair: &[u8]| Some(digit(pair.first()?)? * 16 + digit(pair.get(1)?)?);
-    digits.chunks(2).map(byte).collect()
+    let object = Some(compact).filter(|json| json.starts_with(br#"{"hex":""#))?;
+    broker_avro::from_json::hex_bytes(str::from_utf8(object).ok()?)
 }
 
 /// Returns true if compact JSON would be read back as text, as bytes or as a tombstone.

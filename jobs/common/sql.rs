@@ -64,7 +64,7 @@ pub struct Sql {
     /// In CSV, leave text as it is even if a spreadsheet would run it as a formula.
     #[arg(long, requires = "output")]
     pub exact: bool,
-    /// Keep the nanoseconds of timestamps, and print bytes in JSON as base64, so that `produce --schema` gets the exact values.
+    /// Keep the nanoseconds of timestamps, and print all bytes in JSON as hex, so that `produce --schema` gets the exact values.
     #[arg(long, conflicts_with = "into")]
     pub lossless: bool,
     /// Exit with 76 if the answer is incomplete, as the warnings say.
@@ -134,7 +134,7 @@ pub struct Sql {
     /// Stop at the present ends of the logs. Open windows give no result.
     #[arg(long, requires = "endless")]
     pub once: bool,
-    /// Write the rows into this topic exactly once, and continue at the checkpoint of an earlier run.
+    /// With --follow or --window: write the rows into this topic as JSON, exactly once. A later run continues at the checkpoint.
     #[arg(long, requires = "endless", value_name = "TOPIC")]
     pub into: Option<TopicName>,
     /// With --into: write late rows into this topic.

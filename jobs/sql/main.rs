@@ -10,6 +10,7 @@
 )]
 
 mod completion;
+mod exactness;
 mod failures;
 mod output;
 mod progress;

@@ -8,7 +8,7 @@ use loader_sql::arrow::datatypes::SchemaRef;
 use loader_sql::arrow::error::ArrowError;
 use loader_sql::arrow::ipc::writer::StreamWriter;
 use loader_sql::json;
-use logferry_common::inexact;
+use logferry_common::inexact::Inexact;
 use logferry_common::sql::OutputFormat;
 use parquet::arrow::ArrowWriter;
 use parquet::basic::{Compression, ZstdLevel};
@@ -23,12 +23,12 @@ const ROW_GROUP_BYTES: usize = 64 << 20;
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Style {
     pub(crate) is_exact: bool,
-    pub(crate) has_base64: bool,
+    pub(crate) is_lossless: bool,
 }
 
 pub(crate) enum Encoder {
     Table(Table),
-    Json { has_base64: bool, is_inexact: bool },
+    Json { is_lossless: bool, inexact: Inexact },
     Csv(Csv),
     Arrow(Box<StreamWriter<Vec<u8>>>),
     Parquet(Box<ArrowWriter<Vec<u8>>>),
@@ -56,17 +56,10 @@ impl Encoder {
                 Self::Parquet(Box::new(writer))
             }
             _ => Self::Json {
-                has_base64: style.has_base64,
-                is_inexact: false,
+                is_lossless: style.is_lossless,
+                inexact: Inexact::default(),
             },
         })
-    }
-
-    /// Gives all further lines of JSON the mark of [`inexact`].
-    pub(crate) const fn mark_as_inexact(&mut self) {
-        if let Self::Json { is_inexact, .. } = self {
-            *is_inexact = true;
-        }
     }
 
     /// Returns the next bytes. With `is_urgent`, a table does not wait for more rows to align with these.
@@ -79,15 +72,13 @@ impl Encoder {
             Self::Table(table) => table.encode(rows, is_urgent),
             Self::Csv(csv) => csv.encode(rows),
             Self::Json {
-                has_base64,
-                is_inexact,
+                is_lossless,
+                inexact,
             } => {
                 let mut lines = Vec::new();
-                json::for_each_with(&StructArray::from(rows.clone()), *has_base64, |row| {
+                json::for_each_with(&StructArray::from(rows.clone()), *is_lossless, |row| {
                     lines.extend_from_slice(row);
-                    if *is_inexact {
-                        inexact::mark(&mut lines);
-                    }
+                    inexact.mark(&mut lines);
                     lines.push(b'\n');
                 })?;
                 Ok(lines)

@@ -4,12 +4,14 @@ use std::fs::Permissions;
 use std::io::Write as _;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
+use std::sync::Arc;
 
 use futures::TryStreamExt as _;
 use loader_job::failure::Failure;
 use loader_sql::{Engine, Settings};
 use logferry_common::sql::OutputFormat;
 
+use crate::exactness;
 use crate::failures::{failure, incomplete, unwritable};
 use crate::output::{Encoder, Style};
 
@@ -54,7 +56,9 @@ pub(crate) async fn save(
         .tempfile_in(directory.unwrap_or_else(|| Path::new(".")))
         .map_err(cannot_write)?;
 
-    settings.settles_types = matches!(format, OutputFormat::Arrow | OutputFormat::Parquet);
+    settings.settles_types =
+        style.is_lossless || matches!(format, OutputFormat::Arrow | OutputFormat::Parquet);
+    let observer = Arc::clone(&settings.observer);
     let engine = Engine::new(settings).map_err(failure)?;
     let mut answer = engine.query(statement).await.map_err(failure)?;
     let mut encoder =
@@ -63,6 +67,7 @@ pub(crate) async fn save(
     let mut count = 0;
     while let Some(rows) = answer.try_next().await.map_err(failure)? {
         count += rows.num_rows();
+        exactness::check(&answer, &rows, &mut encoder, &*observer);
         partial
             .write_all(&encoder.encode(&rows, false).map_err(unwritable)?)
             .map_err(cannot_write)?;

@@ -11,8 +11,8 @@ use futures::TryStreamExt as _;
 use loader_job::failure::{Failure, Outcome};
 use loader_job::text::counted;
 use loader_pipeline::error::Exit;
-use loader_sql::arrow::array::{AsArray as _, RecordBatch};
-use loader_sql::{Answer, Engine, FollowSettings, Observer, Settings};
+use loader_sql::arrow::array::AsArray as _;
+use loader_sql::{Engine, FollowSettings, Observer, Settings};
 use logferry_common::sql::{OutputFormat, Sources, Sql};
 use tokio::io::Interest;
 use tokio::net::unix::pipe;
@@ -22,7 +22,7 @@ use crate::failures::{failure, incomplete, unwritable};
 use crate::output::{Encoder, Style, TruncationGuard};
 use crate::progress::Progress;
 use crate::running::RunningStatement;
-use crate::{saving, settings};
+use crate::{exactness, saving, settings};
 
 /// The time for which the Tab key may keep the prompt waiting.
 const COMPLETION_TIMEOUT: Duration = Duration::from_secs(5);
@@ -59,6 +59,12 @@ impl Session {
                 "binary output needs one statement as an argument or in --file, and a file or a pipe",
             )
             .try_this("logferry sql --output parquet \"select …\" > FILE"));
+        }
+        if format == OutputFormat::Csv && arguments.lossless {
+            return Err(Failure::usage(
+                "--lossless cannot be used with CSV, which does not distinguish bytes from text",
+            )
+            .try_this("use --output json or --output parquet"));
         }
         if format == OutputFormat::Parquet && follow.as_ref().is_some_and(|follow| !follow.once) {
             return Err(Failure::usage(
@@ -173,7 +179,7 @@ impl Session {
     const fn style(&self) -> Style {
         Style {
             is_exact: self.arguments.exact,
-            has_base64: self.arguments.lossless,
+            is_lossless: self.arguments.lossless,
         }
     }
 
@@ -241,27 +247,6 @@ impl Session {
         ended
     }
 
-    /// Says why `produce --schema` would not get the selected values from these rows in JSON.
-    fn inexactness(&self, answer: &Answer, rows: &RecordBatch) -> Option<String> {
-        if !self.arguments.lossless
-            && let Some(column) = answer.base64_lookalike(rows)
-        {
-            return Some(format!(
-                "the bytes in `{column}` are printed as text, which `produce --schema` cannot tell from base64; \
-                 add --lossless for that, or select `::text` if they are text"
-            ));
-        }
-
-        let column = answer.rounded_times(rows)?;
-        let remedy = match self.arguments.lossless {
-            true => "`logferry cat --output json` prints their nanoseconds",
-            false => "add --lossless to keep their nanoseconds",
-        };
-        Some(format!(
-            "the times in `{column}` are rounded to microseconds; {remedy}"
-        ))
-    }
-
     async fn print(&self, statement: &str) -> Result<(), Failure> {
         let started = Instant::now();
         let engine = self.engine()?;
@@ -285,14 +270,12 @@ impl Session {
         // A signal is the usual end of an endless stream, which must then stay readable.
         let has_end = self.follow.as_ref().is_none_or(|follow| follow.once);
         let mut guard = TruncationGuard::new(self.format == OutputFormat::Arrow && has_end);
-        let mut may_be_misread = self.format == OutputFormat::Json && !io::stdout().is_terminal();
+        let is_piped = !io::stdout().is_terminal();
         while count <= max_rows
             && let Some(rows) = answer.try_next().await.map_err(failure)?
         {
-            if may_be_misread && let Some(warning) = self.inexactness(&answer, &rows) {
-                may_be_misread = false;
-                encoder.mark_as_inexact();
-                self.progress.warn(&warning);
+            if is_piped {
+                exactness::check(&answer, &rows, &mut encoder, &*self.progress);
             }
 
             let shown = rows.slice(0, rows.num_rows().min(max_rows - count));

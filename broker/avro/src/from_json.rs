@@ -18,7 +18,7 @@ use crate::MAX_DEPTH;
 use crate::binary::{put_bytes, put_count, put_items, put_long};
 use crate::budget::{Budget, OverBudget};
 use crate::logical::{AnyDecimal, DURATION_PARTS, Logical};
-use crate::schema::{Field, Kind, Schema, Type, TypeId};
+use crate::schema::{Field, Kind, Schema, Type, TypeId, short_name};
 
 /// The values that one text may try beyond one for each of its bytes. Nested unions and defaults multiply them.
 const FREE_TRIES: usize = 100_000;
@@ -208,9 +208,13 @@ impl<'a> Encoder<'a> {
         json: &'j str,
     ) -> Option<(usize, TypeId, &'j str)> {
         let members = members(json)?.ok()?;
+
+        // A member has the name of its branch, without the namespace if that is not needed.
         let branch_of = |label: &str| {
             let mut numbered = branches.iter().copied().enumerate();
-            numbered.find(|(_, id)| self.schema.get(*id).kind.label() == label)
+            let kind = |id: &TypeId| &self.schema.get(*id).kind;
+            let exact = numbered.clone().find(|(_, id)| kind(id).label() == label);
+            exact.or_else(|| numbered.find(|(_, id)| short_name(kind(id).label()) == label))
         };
         let is_null = |id: &&TypeId| matches!(self.schema.get(**id).kind, Kind::Null);
         let values = branches.len() - branches.iter().filter(is_null).count();
@@ -315,9 +319,25 @@ impl<'a> Encoder<'a> {
                 parts.is_empty().then(|| bytes.concat())
             }
             _ if self.in_default => text(json)?.chars().map(|c| c.try_into().ok()).collect(),
-            _ => STANDARD.decode(text(json)?).ok(),
+            _ => hex_bytes(json).or_else(|| STANDARD.decode(text(json)?).ok()),
         }
     }
+}
+
+/// Returns the bytes for which the JSON object `{"hex": "…"}` stands.
+#[doc(hidden)]
+#[must_use]
+pub fn hex_bytes(json: &str) -> Option<Vec<u8>> {
+    let digits = json
+        .strip_prefix('{')?
+        .trim_start()
+        .strip_prefix("\"hex\"")?;
+    let digits = digits.trim_start().strip_prefix(':')?.strip_suffix('}')?;
+    let digits = digits.trim().strip_prefix('"')?.strip_suffix('"')?;
+
+    let digit = |digit: &u8| u8::try_from(char::from(*digit).to_digit(16)?).ok();
+    let byte = |pair: &[u8]| Some(digit(pair.first()?)? * 16 + digit(pair.get(1)?)?);
+    digits.as_bytes().chunks(2).map(byte).collect()
 }
 
 /// Charges one value, its text, and the parts of its type that encoding looks through.

@@ -5,6 +5,7 @@ mod extension;
 use std::fmt;
 
 use jiff::civil::{Date, DateTime, Time};
+use jiff::fmt::temporal::Pieces;
 use jiff::tz::TimeZone;
 use jiff::{SignedDuration, Timestamp};
 use num_bigint::BigInt;
@@ -163,14 +164,22 @@ impl Logical {
     pub fn parse_time(self, text: &str) -> Option<i64> {
         const EPOCH: DateTime = Date::constant(1970, 1, 1).at(0, 0, 0, 0);
         let text = text.trim();
-        let has_offset = || text.parse::<Timestamp>().is_ok();
+        let instant = || {
+            // jiff's instants end on the day before 9999-12-31, which people write for "never".
+            let pieces = Pieces::parse(text).ok()?;
+            let clock = pieces
+                .date()
+                .to_datetime(pieces.time()?)
+                .duration_since(EPOCH);
+            Some(clock - SignedDuration::from_secs(pieces.to_numeric_offset()?.seconds().into()))
+        };
         let is_clock = || text.bytes().all(|byte| b"0123456789:.,".contains(&byte));
         let since: SignedDuration = match self {
             // jiff would read a leap second as the second before it.
             _ if text.contains(":60") => return None,
-            Self::Timestamp(_) => text.parse::<Timestamp>().ok()?.as_duration(),
+            Self::Timestamp(_) => instant()?,
             Self::Time(_) if is_clock() => text.parse::<Time>().ok()?.duration_since(Time::MIN),
-            Self::Date | Self::LocalTimestamp(_) if !has_offset() => {
+            Self::Date | Self::LocalTimestamp(_) if instant().is_none() => {
                 text.parse::<DateTime>().ok()?.duration_since(EPOCH)
             }
             _ => return None,

@@ -157,12 +157,10 @@ impl Schema {
         self.ambiguous_name.as_deref()
     }
 
-    /// Returns true if some type is `bytes` or `fixed` without a logical type.
+    /// Returns all types of this schema.
     #[doc(hidden)]
-    #[must_use]
-    pub fn has_plain_bytes(&self) -> bool {
-        let mut plain = self.types.iter().filter(|own| own.logical.is_none());
-        plain.any(|own| matches!(own.kind, Kind::Bytes | Kind::Fixed(..)))
+    pub fn types(&self) -> impl Iterator<Item = &Type> {
+        self.types.iter()
     }
 
     /// Returns a type of this schema.

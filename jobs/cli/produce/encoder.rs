@@ -5,9 +5,11 @@ use std::sync::Arc;
 
 use broker_avro::framing::{SchemaId, WireFormat};
 use broker_avro::from_json;
+use broker_avro::logical::{Logical, Unit};
+use broker_avro::schema::Kind;
 use broker_client::protocol::ids::TopicName;
 use broker_registry::client::read_bundle_file;
-use broker_schema::protobuf::{self, MessageId, indexes};
+use broker_schema::protobuf::{self, MessageId, WellKnown, indexes};
 use broker_schema::{Language, ParsedSchema};
 use clap::Args;
 use loader_pipeline::job::{RecordFormat, RecordFraming};
@@ -156,12 +158,33 @@ impl Encoder {
         Ok(Self { encoding, prefix })
     }
 
-    /// Returns true if the schema reads some text as base64, or keeps the nanoseconds of a Protobuf time.
-    pub(super) fn needs_exact_values(&self) -> bool {
+    /// Returns true if the schema has bytes, for which text is read as base64.
+    pub(super) fn reads_base64(&self) -> bool {
         match &self.encoding {
-            Encoding::Avro(schema) => schema.has_plain_bytes(),
-            Encoding::Protobuf(schema, message) => schema.has_bytes_or_times(*message),
+            Encoding::Avro(schema) => schema.types().any(|own| {
+                own.logical.is_none() && matches!(own.kind, Kind::Bytes | Kind::Fixed(..))
+            }),
+            Encoding::Protobuf(schema, id) => {
+                let mut fields = schema.with_parts(*id).flat_map(|message| &message.fields);
+                fields.any(|field| field.kind == protobuf::Kind::Bytes)
+            }
             Encoding::Json => false,
+        }
+    }
+
+    /// Returns true if the schema can hold the nanoseconds of a time.
+    pub(super) fn keeps_nanoseconds(&self) -> bool {
+        match &self.encoding {
+            Encoding::Avro(schema) => schema.types().any(|own| {
+                matches!(
+                    own.logical,
+                    Some(Logical::Timestamp(Unit::Nanos) | Logical::LocalTimestamp(Unit::Nanos))
+                )
+            }),
+            Encoding::Protobuf(schema, id) => schema
+                .with_parts(*id)
+                .any(|message| message.meaning == Some(WellKnown::Timestamp)),
+            Encoding::Json => true,
         }
     }
 

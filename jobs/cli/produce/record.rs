@@ -5,7 +5,7 @@ use broker_client::protocol::ids::TopicName;
 use bytes::Bytes;
 use loader_pipeline::decode::json;
 use loader_pipeline::job::RecordFormat;
-use logferry_common::inexact;
+use logferry_common::inexact::Inexact;
 use serde::de::IgnoredAny;
 use serde_json::{Map, Value};
 
@@ -25,24 +25,26 @@ impl Produce {
         Ok(record)
     }
 
-    /// Removes the mark of [`inexact`] from a line, and refuses the line if the schema would misread it.
+    /// Removes the [`Inexact`] mark from a line, and refuses the line if the schema would store other values than the selected ones.
     fn unmarked(&self, line: Bytes) -> Result<Bytes, BadLine> {
-        let unmarked = inexact::without_mark(&line).filter(|_| self.format != InputFormat::Lines);
-        let Some(unmarked) = unmarked else {
+        let marked = Inexact::of_line(&line).filter(|_| self.format != InputFormat::Lines);
+        let Some((inexact, unmarked)) = marked else {
             return Ok(line);
         };
 
-        if self
-            .encoder
-            .as_ref()
-            .is_some_and(Encoder::needs_exact_values)
-        {
-            return Err(BadLine::new(
-                "was printed by `sql` with bytes as text or with rounded times, so the record would get other values",
-                "add --lossless to `sql`, or follow its warning",
-            ));
-        }
-        Ok(unmarked.into())
+        let fault = match &self.encoder {
+            Some(encoder) if inexact.has_bytes_as_text && encoder.reads_base64() => {
+                "bytes as text, which would be read as base64"
+            }
+            Some(encoder) if inexact.has_rounded_times && encoder.keeps_nanoseconds() => {
+                "times that have lost their nanoseconds"
+            }
+            _ => return Ok(unmarked.into()),
+        };
+        Err(BadLine::new(
+            format!("was printed by `sql` with {fault}"),
+            "add --lossless to `sql`; if it has that flag, see its warning",
+        ))
     }
 
     /// Applies `--key-format` to a key that is text.
@@ -158,7 +160,7 @@ fn encode(encoder: &Encoder, line: &[u8]) -> Result<Bytes, BadLine> {
         let remedy = if mentions(&["_topic", "_rest"]) {
             "correct the line or the schema; in `sql`, select the schema's fields instead of `*`"
         } else if mentions(&["bytes", "fixed", "base64"]) {
-            "correct the line or the schema; bytes must be in base64, which `sql` prints with --lossless"
+            "correct the line or the schema; bytes must be base64 or {\"hex\": \"…\"}, as `sql --lossless` prints them"
         } else {
             "correct the line or the schema"
         };

@@ -3,17 +3,16 @@
 use std::fmt;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::task::{Context, Poll};
 
 use datafusion::arrow::array::RecordBatch;
-use datafusion::arrow::datatypes::SchemaRef;
+use datafusion::arrow::datatypes::{DataType, Field, SchemaRef};
 use futures::{Stream, StreamExt as _};
 
 use crate::error::Error;
 use crate::json;
 use crate::observer::Omissions;
-use crate::table::{Batches, fine_times};
+use crate::table::Batches;
 
 /// A stream of Arrow batches. Dropping it stops the statement, and gives the observer its last warnings.
 pub struct Answer {
@@ -44,26 +43,26 @@ impl Answer {
     #[must_use]
     pub fn base64_lookalike<'a>(&self, rows: &'a RecordBatch) -> Option<&'a str> {
         // A replay has the parts of a record under their names without the underscore.
-        let may_be_field = |name: &String| {
-            let is_part = matches!(name.trim_start_matches('_'), "key" | "value" | "headers");
-            self.byte_columns.contains(name) || !(is_part || self.byte_columns.is_empty())
+        let may_be_field = |column: &Field| {
+            let is_part = matches!(
+                column.name().trim_start_matches('_'),
+                "key" | "value" | "headers"
+            ) && !matches!(column.data_type(), DataType::Struct(_));
+            self.byte_columns.contains(column.name()) || !(is_part || self.byte_columns.is_empty())
         };
         let mut columns = rows.schema_ref().fields().iter().zip(rows.columns());
-        let (field, _) = columns.find(|(field, values)| {
-            may_be_field(field.name()) && json::has_base64_lookalike(values)
-        })?;
+        let (field, _) = columns
+            .find(|(field, values)| may_be_field(field) && json::has_base64_lookalike(values))?;
         Some(field.name())
     }
 
-    /// Returns a column with times that may have lost their nanoseconds. Whole seconds, such as truncated times, do not count.
+    /// Returns a column with times that have lost their nanoseconds.
     #[doc(hidden)]
     #[must_use]
     pub fn rounded_times<'a>(&self, rows: &'a RecordBatch) -> Option<&'a str> {
-        if !self.omissions.has_rounded_times.load(Ordering::Relaxed) {
-            return None;
-        }
+        let rounded = self.omissions.rounded_times.lock();
         let mut columns = rows.schema_ref().fields().iter().zip(rows.columns());
-        let (field, _) = columns.find(|(_, values)| fine_times::has_fractions(values))?;
+        let (field, _) = columns.find(|(_, values)| rounded.are_in(values))?;
         Some(field.name())
     }
 

@@ -23,6 +23,7 @@ use crate::context::{Context, for_output};
 use crate::error::{Error, Retry};
 use crate::pitfalls;
 use crate::planner::TypedPlanner;
+use crate::rounded_times::RoundedTimes;
 use crate::settings::{Destination, FollowSettings, Settings, time_zone};
 use crate::spill::SpillDirectory;
 use crate::statement::{self, Statement};
@@ -161,6 +162,7 @@ impl Engine {
             }
             drop(started);
             catalog.omissions.pending.lock().clone_from(&at_opening);
+            *catalog.omissions.rounded_times.lock() = RoundedTimes::default();
             has_surveyed |= surveys;
             context = new_context(has_surveyed)?;
         }

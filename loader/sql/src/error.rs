@@ -350,7 +350,7 @@ fn of_schema(error: &SchemaError, message: String) -> Error {
         }
         None if names.contains(&OFFSET) && names.contains(&VALUE) && !names.contains(&REST) => {
             format!(
-                "the records are not JSON objects, so each is whole in `{VALUE}`; split_part({VALUE}, ',', 1) takes a part"
+                "the records are not JSON objects, so each is whole in `{VALUE}`; split_part({VALUE}, ',', 1) takes a part of text, and Avro or Protobuf needs --registry URL or --schema FILE"
             )
         }
         None => {

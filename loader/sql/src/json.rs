@@ -6,14 +6,21 @@
 use std::io::Write as _;
 use std::sync::Arc;
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
-use datafusion::arrow::array::{Array, AsArray as _, BinaryArray, Float64Array, make_array};
-use datafusion::arrow::compute::{CastOptions, cast, cast_with_options};
-use datafusion::arrow::datatypes::{DataType, Field, FieldRef, Float64Type};
+use datafusion::arrow::array::{
+    Array, ArrayRef, AsArray as _, BinaryArray, Float64Array, make_array,
+};
+use datafusion::arrow::compute::kernels::cmp::not_distinct;
+use datafusion::arrow::compute::kernels::zip::zip;
+use datafusion::arrow::compute::{CastOptions, cast, cast_with_options, min};
+use datafusion::arrow::datatypes::{DataType, Field, FieldRef, Float64Type, Int64Type};
 use datafusion::arrow::error::ArrowError;
 use datafusion::arrow::json::writer::{NullableEncoder, make_encoder};
 use datafusion::arrow::json::{Encoder, EncoderFactory, EncoderOptions};
+
+use crate::times::nanos_per_tick;
+
+/// The start of 1973, since when the offset of every zone has been whole minutes.
+const END_OF_ODD_OFFSETS_NANOS: i128 = 94_694_400_000_000_000;
 
 /// The type that marks JSON text within a statement. No other column or function has it, and unlike a field's metadata it
 /// passes through every operator.
@@ -27,7 +34,7 @@ pub(crate) fn as_in_records(values: &dyn Array) -> Result<Vec<Option<String>>, A
     let mut texts = Vec::with_capacity(values.len());
     let encoders = LosslessEncoders {
         shows_types: false,
-        has_base64: false,
+        prints_only_hex: false,
     };
     encode(values, encoders, |text| {
         texts.push((text != b"null").then(|| String::from_utf8_lossy(text).into_owned()));
@@ -43,16 +50,16 @@ pub fn for_each(values: &dyn Array, visit: impl FnMut(&[u8])) -> Result<(), Arro
     for_each_with(values, false, visit)
 }
 
-/// Like [`for_each`]. With `has_base64`, bytes are in base64, as the JSON forms of Avro and Protobuf have them.
+/// Like [`for_each`]. With `prints_only_hex`, bytes are `{"hex": "…"}` even if they are text.
 #[doc(hidden)]
 pub fn for_each_with(
     values: &dyn Array,
-    has_base64: bool,
+    prints_only_hex: bool,
     visit: impl FnMut(&[u8]),
 ) -> Result<(), ArrowError> {
     let encoders = LosslessEncoders {
         shows_types: true,
-        has_base64,
+        prints_only_hex,
     };
     encode(values, encoders, visit)
 }
@@ -106,7 +113,7 @@ fn encode(
 #[derive(Debug)]
 struct LosslessEncoders {
     shows_types: bool,
-    has_base64: bool,
+    prints_only_hex: bool,
 }
 
 impl EncoderFactory for LosslessEncoders {
@@ -124,7 +131,7 @@ impl EncoderFactory for LosslessEncoders {
                     cast(array, &DataType::Binary)?.as_binary().clone(),
                 )))
             }
-            bytes if bytes.is_binary() && self.has_base64 => Box::new(Base64Encoder(
+            bytes if bytes.is_binary() && self.prints_only_hex => Box::new(HexEncoder(
                 cast(array, &DataType::Binary)?.as_binary().clone(),
             )),
             DataType::Binary | DataType::LargeBinary | DataType::BinaryView => Box::new(
@@ -138,21 +145,43 @@ impl EncoderFactory for LosslessEncoders {
                     is_single: *array.data_type() == DataType::Float32,
                 })
             }
-            // Arrow's own encoder writes its error message in place of a time that is out of range.
-            temporal if temporal.is_temporal() => {
-                let strict = CastOptions {
-                    safe: false,
-                    ..CastOptions::default()
-                };
-                let texts = cast_with_options(array, &DataType::Utf8, &strict)?;
-                Box::new(BytesEncoder(
-                    cast(&texts, &DataType::Binary)?.as_binary().clone(),
-                ))
-            }
+            temporal if temporal.is_temporal() => Box::new(BytesEncoder(
+                cast(&time_texts(array)?, &DataType::Binary)?
+                    .as_binary()
+                    .clone(),
+            )),
             _ => return Ok(None),
         };
         Ok(Some(NullableEncoder::new(encoder, array.logical_nulls())))
     }
+}
+
+fn time_texts(times: &dyn Array) -> Result<ArrayRef, ArrowError> {
+    // Arrow's own encoder writes its error message in place of a time that is out of range.
+    let strict = CastOptions {
+        safe: false,
+        ..CastOptions::default()
+    };
+    let texts = cast_with_options(times, &DataType::Utf8, &strict)?;
+    let DataType::Timestamp(unit, Some(_)) = times.data_type() else {
+        return Ok(texts);
+    };
+
+    let ticks = cast(times, &DataType::Int64)?;
+    let earliest = min(ticks.as_primitive::<Int64Type>())
+        .map(|tick| i128::from(tick) * nanos_per_tick(times.data_type()));
+    if earliest.is_none_or(|nanos| nanos >= END_OF_ODD_OFFSETS_NANOS) {
+        return Ok(texts);
+    }
+
+    // The text lacks the seconds of a zone's offset, and so may mean another instant. Such a time is printed in UTC.
+    let in_utc = cast(times, &DataType::Timestamp(*unit, Some("UTC".into())))?;
+    let is_exact = not_distinct(&cast(&texts, in_utc.data_type())?, &in_utc)?;
+    zip(
+        &is_exact,
+        &texts,
+        &cast_with_options(&in_utc, &DataType::Utf8, &strict)?,
+    )
 }
 
 struct BytesEncoder(BinaryArray);
@@ -164,20 +193,24 @@ impl Encoder for BytesEncoder {
         if let Ok(text) = str::from_utf8(bytes) {
             return drop(serde_json::to_writer(out, text));
         }
-        out.extend_from_slice(b"{\"hex\":\"");
-        for byte in bytes {
-            drop(write!(out, "{byte:02x}"));
-        }
-        out.extend_from_slice(b"\"}");
+        put_hex(bytes, out);
     }
 }
 
-struct Base64Encoder(BinaryArray);
+struct HexEncoder(BinaryArray);
 
-impl Encoder for Base64Encoder {
+impl Encoder for HexEncoder {
     fn encode(&mut self, row: usize, out: &mut Vec<u8>) {
-        drop(write!(out, "\"{}\"", STANDARD.encode(self.0.value(row))));
+        put_hex(self.0.value(row), out);
     }
+}
+
+fn put_hex(bytes: &[u8], out: &mut Vec<u8>) {
+    out.extend_from_slice(b"{\"hex\":\"");
+    for byte in bytes {
+        drop(write!(out, "{byte:02x}"));
+    }
+    out.extend_from_slice(b"\"}");
 }
 
 struct JsonEncoder(BytesEncoder);

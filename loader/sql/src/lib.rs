@@ -31,6 +31,7 @@ mod observer;
 mod overflow;
 mod pitfalls;
 mod planner;
+mod rounded_times;
 mod rows;
 mod set_operations;
 mod settings;

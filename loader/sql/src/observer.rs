@@ -2,9 +2,10 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
 
 use broker_common::sync::Mutex;
+
+use crate::rounded_times::RoundedTimes;
 
 /// Receives the progress and the warnings of statements. Calls come from several threads and must not block.
 pub trait Observer: Send + Sync + std::fmt::Debug {
@@ -31,8 +32,7 @@ impl Observer for LoggingObserver {}
 pub(crate) struct Omissions {
     pub(crate) observer: Arc<dyn Observer>,
     pub(crate) pending: Mutex<PendingOmissions>,
-    /// True once a scan has rounded a time to microseconds.
-    pub(crate) has_rounded_times: AtomicBool,
+    pub(crate) rounded_times: Mutex<RoundedTimes>,
 }
 
 #[derive(Debug, Clone, Default)]
@@ -47,7 +47,7 @@ impl Omissions {
         Arc::new(Self {
             observer: Arc::clone(observer),
             pending: Mutex::default(),
-            has_rounded_times: AtomicBool::default(),
+            rounded_times: Mutex::default(),
         })
     }
 

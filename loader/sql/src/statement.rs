@@ -179,7 +179,7 @@ fn result_items(syntax: &ast::Statement) -> Option<&[SelectItem]> {
 pub(crate) fn writes() -> Error {
     Error::refused(
         "only `select`, `explain`, `describe`, `show tables` and `show functions` are allowed: a statement changes nothing",
-        "to keep a result, use --output parquet > FILE, or --into TOPIC",
+        "to save a result, use --output parquet > FILE; to write it into a topic, use --follow --once --into TOPIC",
     )
 }
 

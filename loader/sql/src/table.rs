@@ -12,7 +12,7 @@ mod columns;
 mod data_file;
 mod equalities;
 mod fields;
-pub(crate) mod fine_times;
+mod fine_times;
 mod keys;
 mod local_file;
 mod log;
@@ -263,6 +263,17 @@ impl Table {
     pub(crate) fn widen(&mut self) -> bool {
         self.unsettled_scans.lock().clear();
         std::mem::replace(&mut self.schema, self.fields.schema()) != self.schema
+    }
+
+    /// Prepares the types for a stream, in which they cannot widen later.
+    pub(crate) fn for_stream(mut self) -> Self {
+        // Avro's schemas state the unit of each time, so none is finer than its column.
+        let format = self.log.as_ref().map(|log| &log.tail.plan().format);
+        if !matches!(format, Some(ValueFormat::Avro { .. })) {
+            self.fields.expect_finer_times();
+            self.widen();
+        }
+        self
     }
 
     /// Searches the rest column of all rows for the fields that the statement names.

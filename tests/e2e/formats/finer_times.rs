@@ -28,6 +28,9 @@ fn assert_rounds(job: &Job) {
 
     // Only a time with a date has a type of nanoseconds.
     if time.contains('T') {
+        let rounded = job.sql(&[], "select time from job").output().unwrap();
+        assert_has(&String::from_utf8_lossy(&rounded.stderr), "add --lossless");
+
         let rows = json_lines(&mut job.sql(&["--lossless"], "select time from job"));
         assert_has(&rows[0]["time"].to_string(), "22:14:15.123456789");
     }

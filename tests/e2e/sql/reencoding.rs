@@ -33,9 +33,10 @@ const TRIP: &str = r#"syntax = "proto3";
         repeated Leg legs = 2;
         Mode mode = 3;
         map<string, google.protobuf.Duration> delays = 4;
+        map<int32, google.protobuf.Timestamp> stops = 5;
     }"#;
 const TRIP_LINES: &str = r#"{"began": "2026-05-01T10:00:00.5Z", "mode": "RAIL"}
-{"began": "2026-05-01T10:00:01.123456789Z", "mode": 7, "delays": {"a": "-0.000000001s"}, "legs": [{"ended": "2026-05-01T11:00:00.999999999Z", "wait": "315576000000.000000001s"}, {}]}
+{"began": "2026-05-01T10:00:01.123456789Z", "mode": 7, "stops": {"3": "2026-05-01T12:00:00.000000002Z"}, "delays": {"a": "-0.000000001s"}, "legs": [{"ended": "2026-05-01T11:00:00.999999999Z", "wait": "315576000000.000000001s"}, {}]}
 "#;
 
 /// A broker whose topic `source` has some lines, encoded with one schema.
@@ -130,6 +131,9 @@ fn bytes_pass_through_sql_exactly_or_not_at_all() {
         assert_has(&scene.select("parts", &[]).1, "`parts`");
         assert_eq!(scene.select("_value as value, _offset", &[]).1, "");
 
+        let as_csv = scene.sql("select key from source", &["--lossless", "--output=csv"]);
+        fails(as_csv, 2, &["--output json"]);
+
         let everything = scene.select("*", &["--lossless"]).0;
         fails(scene.encode("all", &everything), 65, &["instead of `*`"]);
     }
@@ -152,10 +156,21 @@ fn bytes_as_text_can_still_be_sent_as_text() {
 #[test]
 fn nanoseconds_durations_and_unnamed_enum_values_pass_through_sql() {
     let scene = Scene::new("protobuf", TRIP, TRIP_LINES);
-    scene.replays_only_exactly("began, legs, mode, delays", "`began`");
+    scene.replays_only_exactly("began, legs, mode, delays, stops", "`began`");
 
     assert_has(&scene.select("legs as renamed", &[]).1, "`renamed`");
+    assert_has(&scene.select("stops", &[]).1, "`stops`");
     assert_eq!(scene.select("date_trunc('hour', began) as hour", &[]).1, "");
+    let exact_row = scene.sql("select began from source where mode = 'RAIL'", &[]);
+    assert_eq!(printed(exact_row).1, "");
+
+    let (followed, warning) = scene.select(
+        "began, legs, mode, delays, stops",
+        &["--lossless", "--follow", "--once"],
+    );
+    assert_eq!(warning, "");
+    printed(scene.encode("followed", &followed));
+    assert_eq!(scene.stored("followed"), scene.stored("source"));
 }
 
 #[test]
@@ -166,4 +181,42 @@ fn nanoseconds_beside_a_time_of_the_year_one_are_refused() {
     assert_has(&scene.select("began", &[]).0, "0001-01-01T00:00:00Z");
     let exact = scene.sql("select began from source", &["--lossless"]);
     fails(exact, 2, &["1678 to 2261", "logferry cat"]);
+}
+
+#[test]
+fn a_replay_keeps_its_keys_and_the_bytes_in_its_values() {
+    let scene = Scene::new("protobuf", PROTOBUF, PROTOBUF_LINES);
+    let columns = "'user'::bytea as key, named_struct('key', key, 'parts', parts) as value";
+    let replay = |topic: &str, flags: &[&str]| {
+        let mut command = scene.encode(topic, &scene.select(columns, flags).0);
+        command.arg("--format=records");
+        command
+    };
+
+    fails(replay("refused", &[]), 65, &["--lossless"]);
+    printed(replay("again", &["--lossless"]));
+    assert_eq!(scene.stored("again"), scene.stored("source"));
+    let keys = printed(scene.sql("select distinct _key from again", &[])).0;
+    assert_eq!(keys, "{\"_key\":\"user\"}\n");
+}
+
+#[test]
+fn extreme_times_and_unions_in_a_namespace_pass_through_sql_in_any_zone() {
+    let schema = r#"{"type": "record", "name": "Order", "namespace": "shop", "fields": [
+        {"name": "until", "type": {"type": "long", "logicalType": "timestamp-micros"}},
+        {"name": "payment", "type": [
+            {"type": "record", "name": "Card", "fields": [{"name": "digits", "type": "int"}]},
+            {"type": "record", "name": "Cash", "fields": [{"name": "coins", "type": "int"}]}]}]}"#;
+    let lines = r#"{"until": "1890-01-01T00:00:00Z", "payment": {"shop.Cash": {"coins": 3}}}
+{"until": "0001-01-01T00:00:00Z", "payment": {"shop.Card": {"digits": 4}}}
+{"until": 253402300799000000, "payment": {"shop.Card": {"digits": 5}}}
+"#;
+    let scene = Scene::new("avro", schema, lines);
+
+    // The offset of this zone had seconds in 1890.
+    let rows = scene
+        .select("until, payment", &["--time-zone=America/Bogota"])
+        .0;
+    printed(scene.encode("again", &rows));
+    assert_eq!(scene.stored("again"), scene.stored("source"));
 }

@@ -1,18 +1,21 @@
-//! Translates the values that a table's columns spell differently from Protobuf's JSON mapping.
+//! Translates the values that `logferry sql` spells differently from Protobuf's JSON mapping.
 //!
-//! A column has a duration as a number of seconds, and the number of an enum value without a name as text.
+//! It prints a duration as a number of seconds, an enum value without a name as digits in quotes, and bytes as `{"hex": "…"}`.
 
 use std::collections::BTreeMap;
 
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use broker_avro::from_json;
 use prost_reflect::{FieldDescriptor, Kind, MessageDescriptor};
 use serde_json::value::RawValue;
 
 use super::MAX_DEPTH;
 
-/// Parts of a text, each with its replacement.
+/// Slices of the whole JSON text, each with its replacement.
 type Edits<'a> = Vec<(&'a str, String)>;
 
-/// Returns a message in Protobuf's mapping, or `None` if it has no such value.
+/// Returns a message in Protobuf's mapping, or `None` if none of its values needs a translation.
 pub(super) fn in_json_mapping(message: &MessageDescriptor, json: &str) -> Option<String> {
     let mut edits = Edits::new();
     edit_value(&Kind::Message(message.clone()), json, 0, &mut edits);
@@ -38,6 +41,14 @@ fn edit_value<'a>(kind: &Kind, json: &'a str, depth: usize, edits: &mut Edits<'a
         let number = json.trim_matches('"').parse::<i32>().ok();
         edits.extend(number.map(|number| (json, number.to_string())));
     }
+
+    let is_wrapper =
+        |message: &MessageDescriptor| message.full_name() == "google.protobuf.BytesValue";
+    if *kind == Kind::Bytes || kind.as_message().is_some_and(is_wrapper) {
+        let base64 = from_json::hex_bytes(json).map(|bytes| STANDARD.encode(bytes));
+        edits.extend(base64.map(|base64| (json, format!("\"{base64}\""))));
+    }
+
     let Some(message) = kind.as_message().filter(|_| depth < MAX_DEPTH) else {
         return;
     };

@@ -375,27 +375,23 @@ impl Schema {
         }
     }
 
-    /// Returns true if a message has bytes or a `Timestamp`, at any depth.
+    /// Returns a message, and the messages in its fields at any depth.
     #[doc(hidden)]
-    #[must_use]
-    pub fn has_bytes_or_times(&self, id: MessageId) -> bool {
+    pub fn with_parts(&self, id: MessageId) -> impl Iterator<Item = &Message> {
         let mut seen = BTreeSet::from([id]);
         let mut open = vec![id];
-        while let Some(message) = open.pop().map(|id| self.message(id)) {
-            let mut kinds = message.fields.iter().map(|field| field.kind);
-            let parts = kinds.clone().filter_map(Kind::message);
+        std::iter::from_fn(move || {
+            let message = self.message(open.pop()?);
+            let parts = message
+                .fields
+                .iter()
+                .filter_map(|field| field.kind.message());
             open.extend(parts.filter(|part| seen.insert(*part)));
-
-            if message.meaning == Some(WellKnown::Timestamp)
-                || kinds.any(|kind| kind == Kind::Bytes)
-            {
-                return true;
-            }
-        }
-        false
+            Some(message)
+        })
     }
 
-    /// Appends the bytes of a message that is given in Protobuf's JSON mapping, or with the values of its columns.
+    /// Appends the bytes of a message that is given in Protobuf's JSON mapping, or as `logferry sql` prints it.
     ///
     /// # Errors
     /// The JSON does not fit the message.

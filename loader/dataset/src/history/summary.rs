@@ -36,6 +36,9 @@ pub struct RunSummary {
     pub dropped: BTreeMap<String, u64>,
     /// The number of values that did not fit their columns, by path.
     pub misfits: BTreeMap<String, u64>,
+    /// The paths of the times that runs have rounded. A stored summary of an earlier release lacks them.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub rounded_times: BTreeSet<String>,
     /// True if a row's event time is not from the first source.
     pub has_unknown_times: bool,
 }
@@ -112,6 +115,9 @@ impl RunSummary {
             .chain(untaken.names(Kind::EmptyFields));
         self.rest_fields
             .extend(fields.map(|(path, _)| path.clone()));
+        let rounded = untaken.names(Kind::RoundedTimes);
+        self.rounded_times
+            .extend(rounded.map(|(path, _)| path.clone()));
 
         for (kind, counts) in [
             (Kind::DroppedFields, &mut self.dropped),
@@ -132,6 +138,7 @@ impl RunSummary {
         self.given_up_runs += older.given_up_runs;
         self.has_unknown_times |= older.has_unknown_times;
         self.rest_fields.extend(older.rest_fields);
+        self.rounded_times.extend(older.rounded_times);
         for (counts, more) in [
             (&mut self.dropped, older.dropped),
             (&mut self.misfits, older.misfits),

@@ -103,7 +103,7 @@ impl FollowedStatement {
         let bounds = schedule.as_ref().map_or_else(Vec::new, register);
         let mut tables: Vec<(Table, Arc<InputTable>)> = Vec::new();
         for name in context.table_names(&syntax)? {
-            let table = catalog.open(&name).await?;
+            let table = catalog.open(&name).await?.for_stream();
             let input = Arc::new(InputTable::new(&table.schema));
             context.register(&name, Arc::<InputTable>::clone(&input))?;
             tables.push((table, input));

@@ -213,6 +213,12 @@ impl Archive {
         })
     }
 
+    /// Returns true if loads have rounded times at or inside this path.
+    pub(super) fn has_rounded_times(&self, key: &str) -> bool {
+        let mut paths = self.summary.rounded_times.iter();
+        paths.any(|path| is_within(path, key))
+    }
+
     /// Takes the files of a table.
     fn take_table(&mut self, contents: TableContents) {
         let (schemas, has_unknown_times) =
@@ -247,7 +253,8 @@ impl Archive {
                 path: entry.directory.unwrap_or_default(),
                 schema: Arc::clone(&schema),
                 coordinates: None,
-                has_leftovers: self.summary.leftovers().next().is_some(),
+                has_leftovers: self.summary.leftovers().next().is_some()
+                    || !self.summary.rounded_times.is_empty(),
                 event_time_ms: source.event_time_ms().filter(|_| is_bounded),
                 has_unknown_times,
                 source,

@@ -7,7 +7,6 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use broker_common::sync::Mutex;
 use datafusion::arrow::array::{
@@ -333,7 +332,11 @@ impl RecordFields {
             widening += 1;
         }
         let merged = merge.merge(&stored, &leftovers, wanted, selection)?;
-        if merge.has_rounded_times {
+        if !merge.rounded_times.is_empty() {
+            self.omissions
+                .rounded_times
+                .lock()
+                .add(&merge.rounded_times);
             self.learn_of_finer_times(name, wanted);
         }
         self.omissions.add(
@@ -352,13 +355,19 @@ impl RecordFields {
     }
 
     fn learn_of_finer_times(&self, name: &str, present: &DataType) {
-        self.omissions
-            .has_rounded_times
-            .store(true, Ordering::Relaxed);
-        if self.keeps_nanoseconds {
-            let mut learnt = self.learnt.lock();
-            let finer = fine_times::in_nanoseconds(learnt.get(name).unwrap_or(present));
+        let mut learnt = self.learnt.lock();
+        let known = learnt.get(name).unwrap_or(present);
+        let finer = fine_times::in_nanoseconds(known);
+        if self.keeps_nanoseconds && finer != *known {
             learnt.insert(name.to_owned(), finer);
+        }
+    }
+
+    /// Learns of finer times in all columns that the statement names, before any record has shown one.
+    pub(super) fn expect_finer_times(&self) {
+        let columns = self.stored.fields().iter();
+        for column in columns.filter(|column| self.keys.contains_key(column.name())) {
+            self.learn_of_finer_times(column.name(), column.data_type());
         }
     }
 

@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use datafusion::arrow::array::{Array, ArrayRef, AsArray as _, StringArray, make_array};
+use datafusion::arrow::array::{Array as _, ArrayRef, StringArray};
 use datafusion::arrow::compute::kernels::zip::zip;
 use datafusion::arrow::compute::{cast, is_not_null};
-use datafusion::arrow::datatypes::{DataType, FieldRef, TimeUnit, TimestampMicrosecondType};
+use datafusion::arrow::datatypes::{DataType, FieldRef, TimeUnit};
 use datafusion::arrow::error::ArrowError;
 use datafusion::error::DataFusionError;
 
@@ -22,6 +22,7 @@ pub(super) fn in_nanoseconds(known: &DataType) -> DataType {
             DataType::Timestamp(TimeUnit::Nanosecond, zone.clone())
         }
         DataType::List(element) => DataType::List(finer(element)),
+        DataType::Map(entries, is_sorted) => DataType::Map(finer(entries), *is_sorted),
         DataType::Struct(fields) => DataType::Struct(fields.iter().map(finer).collect()),
         other => other.clone(),
     }
@@ -49,14 +50,4 @@ pub(super) fn exact(
 
     let exact = cast(texts, wanted)?;
     zip(&is_not_null(&exact)?, &exact, &rounded)
-}
-
-/// Returns true if some values, at any depth, are times in microseconds that do not fall on a whole second.
-pub(crate) fn has_fractions(values: &dyn Array) -> bool {
-    if let Some(times) = values.as_primitive_opt::<TimestampMicrosecondType>() {
-        return times.iter().flatten().any(|time| time % 1_000_000 != 0);
-    }
-    let data = values.to_data();
-    let mut children = data.child_data().iter().cloned().map(make_array);
-    children.any(|child| has_fractions(&child))
 }

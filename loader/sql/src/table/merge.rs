@@ -1,18 +1,21 @@
 //! Merges the values of a column with their leftovers in the rest column, which have the shape of the record.
 
 use std::borrow::Cow;
+use std::collections::HashMap;
 use std::sync::Arc;
 
 use datafusion::arrow::array::{
-    Array as _, ArrayRef, AsArray as _, LargeStringArray, ListArray, StringArray, StructArray,
-    UInt32Array, new_null_array,
+    Array as _, ArrayRef, AsArray as _, LargeStringArray, ListArray, MapArray, StringArray,
+    StructArray, UInt32Array, new_null_array,
 };
 use datafusion::arrow::buffer::{NullBuffer, OffsetBuffer};
 use datafusion::arrow::compute::kernels::zip::zip;
 use datafusion::arrow::compute::{cast, is_not_null, take};
 use datafusion::arrow::datatypes::DataType::Timestamp;
 use datafusion::arrow::datatypes::TimeUnit::{Microsecond, Nanosecond};
-use datafusion::arrow::datatypes::{DataType, FieldRef, Fields, Int64Type};
+use datafusion::arrow::datatypes::{
+    DataType, FieldRef, Fields, Int64Type, TimestampMicrosecondType,
+};
 use datafusion::arrow::error::ArrowError;
 use loader_rows::decode::json::{elements, members, string_of};
 use loader_rows::merge::merged_json;
@@ -28,8 +31,8 @@ type Leftovers<'a> = [Option<&'a str>];
 pub(super) struct ColumnMerge {
     /// The values that the wanted type does not hold exactly.
     pub(super) misfits: u64,
-    /// True if a leftover has the exact form of a time in microseconds.
-    pub(super) has_rounded_times: bool,
+    /// The stored times that were rounded to microseconds, although a leftover has their exact text.
+    pub(super) rounded_times: Vec<i64>,
 }
 
 impl ColumnMerge {
@@ -66,6 +69,9 @@ impl ColumnMerge {
             }
             (DataType::List(element), _, Some(stored)) => {
                 self.lists(stored, leftovers, element, selection)
+            }
+            (DataType::Map(entries, is_sorted), ..) if let Some(stored) = stored.as_map_opt() => {
+                self.maps(stored, leftovers, entries, *is_sorted, selection)
             }
             _ => self.scalars(stored, leftovers, wanted),
         }
@@ -161,6 +167,54 @@ impl ColumnMerge {
         )?))
     }
 
+    /// Merges the values of the stored entries. A leftover adds no entry.
+    fn maps(
+        &mut self,
+        stored: &MapArray,
+        leftovers: &Leftovers<'_>,
+        entries: &FieldRef,
+        is_sorted: bool,
+        selection: Selection<'_>,
+    ) -> Result<ArrayRef, ArrowError> {
+        let keys = cast(stored.keys(), &DataType::Utf8)?;
+        let mut inner = vec![None; keys.len()];
+        for (json, [start, end]) in leftovers.iter().zip(stored.value_offsets().array_windows()) {
+            let Some(json) = json else { continue };
+            let Some(object) = members(json.as_bytes()) else {
+                self.misfits += 1;
+                continue;
+            };
+
+            let mut unused = HashMap::<_, _>::from_iter(object);
+            let own = start.unsigned_abs() as usize..end.unsigned_abs() as usize;
+            for (entry, leftover) in own.clone().zip(inner.get_mut(own).unwrap_or_default()) {
+                *leftover = unused.remove(keys.as_string::<i32>().value(entry));
+            }
+            self.misfits += unused.len() as u64;
+        }
+
+        let fields = match entries.data_type() {
+            DataType::Struct(fields) => fields,
+            _ => stored.entries().fields(),
+        };
+        let wanted = fields
+            .last()
+            .map_or_else(|| stored.value_type(), |value| value.data_type());
+        let values = self.merge(stored.values(), &inner, wanted, selection)?;
+        let merged = StructArray::try_new(
+            fields.clone(),
+            vec![Arc::clone(stored.keys()), values],
+            None,
+        )?;
+        Ok(Arc::new(MapArray::try_new(
+            Arc::clone(entries),
+            stored.offsets().clone(),
+            merged,
+            stored.nulls().cloned(),
+            is_sorted,
+        )?))
+    }
+
     fn scalars(
         &mut self,
         stored: &ArrayRef,
@@ -189,8 +243,9 @@ impl ColumnMerge {
                 fine_times::exact(stored, &texts, wanted)?
             }
             (Timestamp(Microsecond, _), Timestamp(Microsecond, _)) => {
-                self.has_rounded_times |=
-                    (0..stored.len()).any(|row| stored.is_valid(row) && texts.is_valid(row));
+                let times = stored.as_primitive::<TimestampMicrosecondType>().iter();
+                let rounded = times.zip(&texts).filter_map(|(time, text)| text.and(time));
+                self.rounded_times.extend(rounded);
                 cast(stored, wanted)?
             }
             _ => cast(stored, wanted)?,

@@ -102,6 +102,20 @@ impl TableScan {
             );
         }
         let inputs = table.fields.inputs(&columns, !has_fixed_types);
+
+        // Only the rest column would show which times the loads have rounded.
+        let mut keys = columns
+            .fields()
+            .iter()
+            .flat_map(|column| table.fields.keys_of(column));
+        if has_fixed_types
+            && !files.is_empty()
+            && let Some(archive) = &table.archive
+            && keys.any(|key| archive.has_rounded_times(key))
+        {
+            table.omissions.rounded_times.lock().add_unknown();
+        }
+
         let ranges = match &table.log {
             Some(log) => log.matching_ranges(&pruner).await?,
             None => Vec::new(),
