@@ -149,11 +149,11 @@ fn describe(sum: &DriftSum) -> String {
         ),
         DriftKind::Misfits => (
             "value",
-            format!("of `{field}` only in the rest column, because of their type"),
+            format!("of `{field}` kept in the rest column, because of their type"),
         ),
         _ => (
             "value",
-            format!("of `{field}` only in the rest column, because no sample had the field"),
+            format!("of `{field}` kept in the rest column, because no sample had the field"),
         ),
     };
     let edit = match (&sum.edit, sum.kind) {

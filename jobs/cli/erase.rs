@@ -140,8 +140,8 @@ impl Erase {
         // Without the topic, the advice would also expire the snapshots of the job's other tables.
         let arguments = shell_quoted(&self.job.to_string_lossy()) + &job.topic_flag(dataset);
         out::line(&match until_ms {
-            Some(_) => format!("  older snapshots keep the bytes until maintenance expires them, not before {}; `logferry maintain {arguments} --snapshot-age 0s` deletes them now", time(*until_ms)),
-            None => "  older snapshots keep the bytes for as long as the table has 'gc.enabled' = 'false'".to_owned(),
+            Some(_) => format!("  the erased data stays in older snapshots until maintenance expires them, which is not before {}; `logferry maintain {arguments} --snapshot-age 0s` deletes them now", time(*until_ms)),
+            None => "  the erased data stays in older snapshots for as long as the table has 'gc.enabled' = 'false'".to_owned(),
         })?;
         match refs.is_empty() {
             true => Ok(()),

@@ -86,7 +86,7 @@ pub(super) fn print_retried(location: &str, report: &RetryReport) -> std::io::Re
             format!("{location}: nothing to retry; rewind a run to decode its published rows again")
         }
         all if all == counts.rejected => {
-            format!("{location}: no record fits, {all} still rejected")
+            format!("{location}: no record could be recovered, {all} still rejected")
         }
         _ => format!(
             "{} {}{}{tombstones}, {} still rejected",

@@ -31,8 +31,8 @@ const CHART_LOADS: usize = 24;
 /// Show whether jobs are healthy, and the state of their datasets.
 ///
 /// For one job it prints the verdict, and then each dataset's newest run, positions and lag. For several jobs or a directory it
-/// prints one line for each dataset, the worst first. With several jobs, or with a limit from a flag or from `[health]`, it exits
-/// with 2 on a critical problem.
+/// prints one line for each dataset, the worst first. A critical problem makes it exit with 2, except for a single job that has
+/// no limit in a flag or in `[health]`.
 #[derive(Debug, Args)]
 pub(super) struct StatusCommand {
     /// Job files, or directories of them.

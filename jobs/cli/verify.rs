@@ -103,7 +103,9 @@ fn gap_line(accepted: &RunGap) -> String {
             format!("its log was truncated from offset {previous_end} to {start}")
         }
         GapReason::TopicRecreated => {
-            format!("offset {previous_end} continues at {start} of a new log")
+            format!(
+                "the old log was loaded up to offset {previous_end}, and the new one from offset {start}"
+            )
         }
     };
     format!(

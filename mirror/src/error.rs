@@ -45,7 +45,7 @@ pub(crate) enum PartitionError {
     #[error(
         "the source's log now begins at offset {start}: records from offset {position} were deleted before they \
          were copied; to continue without them{}",
-        if *.keeps_offsets { ": logferry mirror resume --accept-gaps COPY, once the copy is loaded" } else { ", delete the copy so that the mirror recreates it" }
+        if *.keeps_offsets { ", wait until the copy has been loaded, and run `logferry mirror resume --accept-gaps COPY`" } else { ", delete the copy so that the mirror recreates it" }
     )]
     Overtaken {
         start: i64,

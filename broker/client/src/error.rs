@@ -468,7 +468,7 @@ impl Error {
                 "retention, deletion or truncation removed the offset; start from an offset within the log"
             }
             Self::UnknownTopic { .. } | Self::UnknownPartition { .. } => {
-                "check the name, or create the topic or partition"
+                "check the name and the number of partitions with `logferry topics`; `logferry topics create` makes a new topic"
             }
             Self::TopicReplaced { .. } => "start over with the new topic",
             Self::NoLeader { .. } => {

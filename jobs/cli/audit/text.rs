@@ -103,7 +103,7 @@ fn delay(delay: &Delay) -> String {
     ]
     .map(|ms| format!("{}.{} s", ms / 1000, ms % 1000 / 100));
     let hop = format!("{} to {}", delay.from, delay.to);
-    format!("  delay from {hop}: p50 {p50}, p99 {p99}, most {most} (give or take {resolution})")
+    format!("  delay from {hop}: p50 {p50}, p99 {p99}, maximum {most} (accurate to {resolution})")
 }
 
 fn findings(topic: &TopicReport) -> impl Iterator<Item = String> {

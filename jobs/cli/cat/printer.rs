@@ -153,7 +153,7 @@ impl Printer {
                 counted(self.undecodable, "record")
             );
             return Err(Failure::new(Exit::Data, error)
-                .try_this("print the bytes with --output json and no argument for a format"));
+                .try_this("if the records have another format, name it with --format; to see their bytes, pass only --output json"));
         }
         Ok(None)
     }

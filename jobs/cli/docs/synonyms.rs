@@ -142,7 +142,15 @@ pub(super) const SYNONYMS: &[(&str, &str)] = &[
         "ports, firewall, listeners, advertised.listeners",
         "broker listen address",
     ),
-    ("quickstart, getting started, single node", "run a broker"),
+    ("single node", "run a broker"),
+    (
+        "too many open files, ulimit, file descriptors",
+        "running as a service",
+    ),
+    (
+        "partition by hour, partition by day, time partitioning",
+        "grouping and event time",
+    ),
     ("server.properties", "broker settings"),
     ("fsync, flush.messages", "durability"),
     ("jbod, log.dirs", "several disks"),

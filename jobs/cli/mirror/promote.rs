@@ -65,7 +65,7 @@ impl Promote {
             if !retention.is_empty() {
                 let brokers = self.copies.brokers();
                 out::lines([
-                    "  it keeps its records for ever; to delete by age and size as its source did:",
+                    "  it keeps its records for ever; to give it the same retention as its source, run:",
                     &format!("  logferry topics config {topic} {brokers}{retention}"),
                 ])?;
             }

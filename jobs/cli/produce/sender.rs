@@ -65,7 +65,7 @@ impl<'a> LineSender<'a> {
         let records = counted(count, "record");
         let earlier = match named.earlier_records {
             0 => String::new(),
-            earlier => format!(", after {earlier} by earlier attempts"),
+            earlier => format!("; earlier attempts had already produced {earlier}"),
         };
         out::line(&format!("{records} produced to {}{earlier}", self.topic))?;
         Ok(is_stopped.then_some(Exit::Stopped))

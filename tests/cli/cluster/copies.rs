@@ -40,7 +40,7 @@ fn a_copy_keeps_its_records_as_long_as_its_source_or_as_its_mirror_says() {
     mirror.terminate(PATIENCE).unwrap();
     mirror = site.named_mirror("mirror", &source, "retention = '30d'");
     site.shows("mirror list --json", "2592000000");
-    assert!(site.ok("check job.toml").contains("outlast"));
+    assert!(site.ok("check job.toml").contains("is long enough"));
     assert_eq!(
         ends(&site.run("mirror resume views --accept-gaps"), 0, &[]),
         ""

@@ -36,7 +36,7 @@ fn the_load_finds_its_place_in_the_new_copy() {
     ends(
         &site.run("load job.toml --accept-gap"),
         2,
-        &["would double"],
+        &["would load them twice"],
     );
     let advice = "load once with --continue-at offsets.txt";
     site.save_offsets(&ends(&site.run("load job.toml"), 2, &[advice]));

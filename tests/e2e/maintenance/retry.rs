@@ -185,7 +185,7 @@ fn each_correction_brings_its_records_in_once_without_the_broker() {
         );
         assert_has(
             &fixture.job.prints("retry", &[]),
-            "no record fits, 8 still rejected",
+            "no record could be recovered, 8 still rejected",
         );
         assert_eq!(
             Loaded::from(fixture.command(&["--dry-run"]).output().unwrap()).json["counts"]["rows"],

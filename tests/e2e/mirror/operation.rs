@@ -160,10 +160,7 @@ fn long_further_a_copy_that_comes_too_late_continues_after_the_gap_if_it_may() {
         Some(0)
     );
     wait_for_status(&path, &format!("{topic}-0 stopped, 20 records behind"));
-    wait_for_status(
-        &path,
-        "to continue without them: logferry mirror resume --accept-gaps",
-    );
+    wait_for_status(&path, "and run `logferry mirror resume --accept-gaps");
     let accepted = ["resume", &topic, "--accept-gaps", "--brokers", &brokers];
     assert_eq!(mirror(&accepted).0, Some(0));
     wait_for(&target, &topic, 30);

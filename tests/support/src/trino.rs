@@ -106,7 +106,7 @@ impl Trino {
             result = self.try_sql(statement);
             !matches!(&result, Err(error) if error.to_string().contains("NO_NODES_AVAILABLE"))
         })
-        .with_context(|| format!("{statement}: Trino has no node with this catalog"))?;
+        .with_context(|| format!("{result:?}"))?;
         result
     }
 

@@ -99,7 +99,7 @@ impl Error {
                 "check the name and the version; `logferry subjects` lists the subjects"
             }
             Self::Unavailable { .. } => {
-                "check the registry's `url` and that it is running; without it, put the schemas into its `directory`"
+                "check the registry's `url` or --registry, and that the registry is running; to work without it, put the schemas into its `directory`"
             }
             Self::Tls { .. } => {
                 "check that the `url` is a TLS port, and set the registry's `tls.ca_file` to its CA"

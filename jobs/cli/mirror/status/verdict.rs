@@ -42,8 +42,11 @@ pub(super) fn problems(lines: &str, metrics: &str, max_lag: Option<Period>) -> V
 /// Judges a line about a mirror as a whole.
 fn of_source(line: &str) -> Option<HealthProblem> {
     if let Some((mirror, cause)) = line.split_once(": source unavailable: ") {
-        let summary = format!("{mirror} cannot reach its source, or cannot elect a standby");
-        let remedy = "check that cluster and the file with `logferry mirror check FILE`";
+        let summary = format!(
+            "{mirror} cannot reach its source, or its instances cannot elect the active one"
+        );
+        let remedy =
+            "check that cluster and the mirror's settings with `logferry mirror check FILE`";
         let problem = HealthProblem::critical("source-unavailable", summary, remedy);
         return Some(problem.because(cause.to_owned()));
     }

@@ -19,7 +19,7 @@ use crate::layout::RunNumber;
 use crate::manifest::{Manifest, Packing};
 
 /// The advice for a run that is missing, or has lost its manifest.
-pub const WITHOUT_BACKUP: &str = "Without a backup, move the rest of the run out of the dataset, then see `logferry prune JOB --missing`";
+pub const WITHOUT_BACKUP: &str = "Without a backup, move the run's remaining files out of the dataset, and run `logferry prune JOB --missing` to see what would be lost";
 
 /// The contents of a dataset's directory.
 #[derive(Debug, Default)]

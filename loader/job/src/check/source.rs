@@ -106,7 +106,7 @@ pub(super) async fn retention(
     }
     if fine > 0 {
         let text = format!(
-            "the records of {} outlast loads every {every} and an outage of {OUTAGE}",
+            "the retention of {} is long enough for a load every {every} and an outage of {OUTAGE}",
             counted(fine, "topic")
         );
         findings.add("retention", Ok(CheckResult::Fine(text)));

@@ -493,7 +493,7 @@ impl Judge<'_> {
             ),
             _ => (
                 format!(
-                    "the data has changed since {first_run}: {count} values{place} have missed their columns"
+                    "the data has changed since {first_run}: {count} values{place} could not be stored in a column"
                 ),
                 match self.job.allows_rewrite() {
                     true => format!(

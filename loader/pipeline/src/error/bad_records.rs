@@ -58,8 +58,8 @@ pub(super) fn remedy(reason: &str, record: &str) -> String {
              deletes them\n     {skip}"
         );
     }
-    let aside = "to set bad records aside for `logferry retry`, add a `[quarantine]` table to a job without `[current]`. Under `[privacy]` they would keep no bytes, so there only \
-                 `records.bad_records = \"reject\"` gives them up, within `limits.max_rejected_percent`";
+    let aside = "to set bad records aside for `logferry retry`, add a `[quarantine]` table to the job, unless it has `[current]`. A job with `[privacy]` can only give them up, \
+                 with `records.bad_records = \"reject\"` and up to `limits.max_rejected_percent`";
     crate::joined(
         correction(reason)
             .as_deref()

@@ -80,8 +80,8 @@ impl std::fmt::Display for LostOffsets {
                     ),
                     GapReason::Truncation => write!(
                         f,
-                        "but the log was truncated to offset {start} (log end now {log_end}): from that \
-                         offset on, it may hold other records than were loaded"
+                        "but the log was truncated to offset {start} and now ends at {log_end}; from that \
+                         offset on, its records may differ from the loaded ones"
                     ),
                     GapReason::TopicRecreated => write!(
                         f,

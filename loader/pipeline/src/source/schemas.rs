@@ -233,9 +233,9 @@ impl<'a> SchemaResolver<'a> {
             return Err(refused(
                 format!("the registry's {id} differs from the one that earlier loads fetched"),
                 format!(
-                    "restore the registry. If the records still to load have the new schema, delete {}; if they \
-                     have the old one, put it into `source.registry.directory`. If the subject is in a context, \
-                     earlier releases read the default context's schema: delete that file, and check their runs",
+                    "restore the registry if you can. Otherwise, if the remaining records have the new schema, delete {}; if they \
+                     have the old one, put it into `source.registry.directory`. If the subject is in a context, an earlier \
+                     release may have saved the default context's schema. In that case, delete the file and check the runs of that release",
                     path.unwrap_or_default()
                 ),
             ));

@@ -171,7 +171,9 @@ pub enum GroupingProblem {
         column: String,
     },
     /// No such zone.
-    #[error("grouping uses the time zone `{zone}`, which is not an IANA name known to this build")]
+    #[error(
+        "grouping uses the time zone `{zone}`, which is unknown; use an IANA name such as Europe/Berlin"
+    )]
     Zone {
         /// The name.
         zone: String,

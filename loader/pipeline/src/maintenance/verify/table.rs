@@ -27,8 +27,7 @@ use crate::maintenance::erased_offsets::ErasedOffsets;
 const MAX_CHECKS: u32 = 5;
 
 /// The end of the problem of a table that a load has yet to search for rewound rows.
-pub(super) const REWIND_MAY_BE_UNDONE: &str =
-    "(a rollback may have undone a rewind); `logferry load` removes them, or says which to delete";
+pub(super) const REWIND_MAY_BE_UNDONE: &str = "(a rollback may have undone a rewind); run `logferry load`, which removes these rows or tells you which ones to delete";
 
 /// The end of the problem of a table that has yet to follow a rewind.
 pub(super) const REWIND_IS_PENDING: &str =

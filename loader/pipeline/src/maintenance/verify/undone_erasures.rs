@@ -9,8 +9,7 @@ use crate::followers::iceberg::followed_erasures::RecordRange;
 use crate::followers::iceberg::position::Position;
 
 /// The end of the problem of a table whose erasures may be undone.
-pub(super) const ERASURES_MAY_BE_UNDONE: &str =
-    "run `logferry erase` again with their values, and give the last such command --after-rollback";
+pub(super) const ERASURES_MAY_BE_UNDONE: &str = "run `logferry erase` again for each of these erasures, and add --after-rollback to the last command";
 
 /// The records of erasures, as one snapshot of a table has them.
 #[derive(Debug, Default)]

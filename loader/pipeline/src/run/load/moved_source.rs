@@ -56,7 +56,7 @@ impl Load {
         let problem =
             "a mirror now copies from a new cluster, which has records that are loaded already";
         if replaced.reloads_records {
-            let problem = format!("{problem}, so --accept-gap would double them");
+            let problem = format!("{problem}, so --accept-gap would load them twice");
             return Err(replaced.advise(problem, "load once with --continue-at offsets.txt"));
         }
         if added.reloads_records {

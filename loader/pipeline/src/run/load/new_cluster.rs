@@ -291,7 +291,7 @@ impl Migration {
         }
 
         let problem = format!(
-            "{changed}, which has records that are loaded already, so --accept-cluster alone would double them"
+            "{changed}, which has records that are already in the dataset, so --accept-cluster alone would load them twice"
         );
         let load = if self.is_renamed {
             "set `source.start = \"offsets:offsets.txt\"`, and load once with --accept-cluster"

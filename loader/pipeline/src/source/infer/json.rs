@@ -38,8 +38,8 @@ impl InferenceInput<'_> {
                     "the columns cannot be inferred: the first and newest records contain no JSON object{}",
                     first.unwrap_or_default()
                 ),
-                "inspect the records with `logferry cat`; if they have another format, set `records.format` (for one of many topics, in `[overrides.TOPIC.records]`), or \
-                         --format for `init`; if there are none yet, produce some, or declare the columns in `[schema]`",
+                "inspect the records with `logferry cat`. If there are none yet, produce some, or declare the columns in `[schema]`. If they have another \
+                 format, give `init` --format or --registry, or set `records.format` in the job (for one of many topics, in `[overrides.TOPIC.records]`)",
             ));
         }
         let schema = base.grown(&sampler, self.job.path_keys());

@@ -196,8 +196,8 @@ fn key_and_header_warnings(schema: &TableSchema) -> Vec<String> {
     ];
     let warning = |(_, part, column, setting)| {
         format!(
-            "the run drops fields, but stores each record's {part} in `{column}`, even where that repeats one of \
-             them; `{setting} = false` leaves the column out"
+            "the run drops fields, but stores each record's {part} in `{column}`, which may contain a dropped \
+             field; to leave that column out, set `{setting} = false`"
         )
     };
     copies
