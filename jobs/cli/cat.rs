@@ -14,12 +14,13 @@ use std::ffi::OsString;
 use std::os::unix::ffi::OsStrExt as _;
 use std::pin::pin;
 
-use broker_client::Client;
 use broker_client::protocol::ids::TopicName;
 use broker_client::selection::{Selection, is_pattern, similar_topics};
+use broker_client::{Client, TopicMetadata};
 use clap::Args;
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
+use loader_pipeline::error::Exit;
 use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio::sync::Mutex;
 
@@ -76,6 +77,29 @@ pub(super) struct Cat {
     records: FormatArguments,
 }
 
+/// Names the topics that a misspelled name or pattern may have meant.
+fn suggestion(wanted: &str, all: &[TopicMetadata]) -> Option<String> {
+    let visible = all.iter().filter(|topic| !topic.internal);
+    let similar = similar_topics(wanted, visible.map(|topic| topic.name.as_str()));
+    (!similar.is_empty()).then(|| format!("similar topics are {}", similar.join(", ")))
+}
+
+/// Adds a suggestion to a failure if one of the `topics` does not exist.
+async fn with_similar_topics(client: &Client, topics: &[TopicName], failure: Failure) -> Failure {
+    if failure.exit() != Exit::Usage {
+        return failure;
+    }
+
+    let all = client.topics(None).await.unwrap_or_default();
+    let missing = topics
+        .iter()
+        .find(|name| all.iter().all(|topic| topic.name != **name));
+    match missing.and_then(|name| suggestion(name.as_str(), &all)) {
+        Some(similar) => failure.and_then_try(&similar),
+        None => failure,
+    }
+}
+
 impl Cat {
     pub(super) async fn run(self) -> Outcome {
         let mut filter = Filter {
@@ -114,8 +138,12 @@ impl Cat {
                 .await?;
             } else {
                 let printing = Box::pin(self.print_topics(&client, &topics, &mut printer));
-                if stop.run_until_cancelled(printing).await.transpose()? == Some(true) {
-                    printer.warn_if_all_are_excluded(&self.topics.join(", "));
+                match stop.run_until_cancelled(printing).await {
+                    Some(Err(failure)) => {
+                        return Err(with_similar_topics(&client, &topics, failure).await);
+                    }
+                    Some(Ok(true)) => printer.warn_if_all_are_excluded(&self.topics.join(", ")),
+                    Some(Ok(false)) | None => {}
                 }
             }
         }
@@ -139,14 +167,9 @@ impl Cat {
                 Selection::new(std::slice::from_ref(pattern), &[]).map_err(Failure::usage)?;
             let mut matching = all.iter().filter(|topic| selection.takes(topic)).peekable();
             if matching.peek().is_none() {
-                let visible = all
-                    .iter()
-                    .filter(|topic| !topic.internal)
-                    .map(|topic| topic.name.as_str());
-                let remedy = match similar_topics(pattern, visible)[..] {
-                    [] => "`logferry topics` lists the topics that you may see; an internal one needs its full name".to_owned(),
-                    ref similar => format!("similar topics are {}", similar.join(", ")),
-                };
+                let remedy = suggestion(pattern, &all).unwrap_or_else(|| {
+                    "`logferry topics` lists the topics that you may see; an internal one needs its full name".to_owned()
+                });
                 return Err(
                     Failure::usage(format!("no topic matches `{pattern}`")).try_this(remedy)
                 );

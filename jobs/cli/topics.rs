@@ -122,7 +122,10 @@ impl Topics {
                 let name = topic_name(&topic)?;
                 client
                     .create_topic(&name, partitions, replication_factor, &configs)
-                    .await?;
+                    .await
+                    .map_err(|error| {
+                        Failure::from(error).concerning(format!("cannot create the topic {name}"))
+                    })?;
                 let partitions = (partitions >= 0).then_some(partitions);
                 let has = match partitions {
                     Some(count) => counted(count, "partition"),

@@ -29,7 +29,10 @@ fn all_mistakes_are_reported_at_once_with_file_and_key() {
         "#,
     );
     let lines: Vec<&str> = message.lines().collect();
-    assert_eq!(lines[0], "error: configuration of the broker is not valid");
+    assert_eq!(
+        lines[0],
+        "error: the configuration of the broker is not valid"
+    );
     for line in [
         "broker.toml: broker.listn: unknown key; did you mean `listen`?",
         "broker.toml: broker.retention_age: `168` is not a duration: write it as \"168h\", \"10m\" or \"90s\" \
@@ -38,7 +41,7 @@ fn all_mistakes_are_reported_at_once_with_file_and_key() {
          \"1GiB\" or \"64MiB\"",
         "broker.toml: broker.node_id: -1 is below 0",
         "broker.toml: broker.num_partitions: 0 is below 1",
-        "broker.toml: broker.auto_create_topics: is the text \"yes\", must be true or false, without quotes",
+        "broker.toml: broker.auto_create_topics: the value is the text \"yes\", but it must be true or false, without quotes",
         "broker.toml: broker.protocol: `tls` is not one of plaintext, ssl, sasl_plaintext, sasl_ssl",
         "broker.toml: broker.groups.max_member: unknown key; did you mean `max_members`?",
         "broker.toml: broker.listeners[0]: `name` is missing",
@@ -78,7 +81,10 @@ fn a_key_that_is_left_out_as_wrong_is_not_reported_as_missing() {
     std::fs::write(&file, text).unwrap();
     let message = read_mirror_process(&file).unwrap_err().report();
     assert_eq!(message.matches("caused by").count(), 1, "{message}");
-    assert!(message.contains("target.brokers: is text"), "{message}");
+    assert!(
+        message.contains("target.brokers: the value is text"),
+        "{message}"
+    );
 }
 
 #[test]
@@ -165,7 +171,7 @@ fn a_job_files_mistakes_are_reported_together() {
     std::fs::write(&file, text).unwrap();
     let message = read_job_file(&file).unwrap_err().report();
     for line in [
-        "error: configuration of the job is not valid\n",
+        "error: the configuration of the job is not valid\n",
         "job.toml: source.strat: unknown key; did you mean `start`?",
         "job.toml: source.retry_deadline: `60` is not a duration",
         "job.toml: `source.brokers` is empty",

@@ -79,11 +79,11 @@ fn messages_use_the_users_words_and_show_invisible_characters() {
         &load(&broker, more, &[]),
         2,
         &[
-            "threads: is -1, must be a whole number, 0 or more",
-            "spill_dir: is a table, must be a path in quotes",
-            "attempts: is the text \"3\": write the number without quotes",
-            "max_past: is 30, must be a duration with its unit",
-            "tls: is true, must be a table",
+            "threads: the value is -1, but it must be a whole number, 0 or more",
+            "spill_dir: the value is a table, but it must be a path in quotes",
+            "attempts: the value is the text \"3\"; write the number without quotes",
+            "max_past: the value is 30, but it must be a duration with its unit",
+            "tls: the value is true, but it must be a table",
             r"source.start\u{200b}: unknown key",
         ],
     );
@@ -130,7 +130,7 @@ fn a_malformed_table_is_refused_even_if_a_flag_sets_one_of_its_keys() {
     ends(
         &try_broker("[[broker]]\nprotocol = 'ssl'", &[]),
         2,
-        &["broker.toml: broker: is a list"],
+        &["broker.toml: broker: the value is a list"],
     );
     let groups = [
         ("LOGFERRY__BROKER__GROUPS", "{max_members=1"),

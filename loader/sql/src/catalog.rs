@@ -318,6 +318,15 @@ impl Catalog {
             {
                 return Err(Error::from(error).with_retry(Retry::Reopen));
             }
+            Err(error) if error.exit() == Exit::Unavailable && newest.is_some() => {
+                let error = Error::from(error);
+                let advice = error
+                    .remedy()
+                    .into_iter()
+                    .chain(["--no-tail reads the dataset alone"]);
+                let remedy = Vec::from_iter(advice).join("; ");
+                return Err(error.with_remedy(remedy));
+            }
             tail => tail?,
         };
         let planned = &tail.plan().partitions;

@@ -31,6 +31,17 @@ fn a_recreated_topic_stops_the_query_and_the_dataset_stays_readable() {
 }
 
 #[test]
+fn the_dataset_stays_readable_while_the_broker_is_down() {
+    let broker = OurBroker::holding(&events(0, 10, 100));
+    let job = Job::new(&broker.address, "t", "");
+    job.load().expect(0);
+
+    drop(broker);
+    fails(job.sql(&[], COUNT), 69, &["--no-tail"]);
+    assert_eq!(rows(job.sql(&["--no-tail"], COUNT)), json!([[10]]));
+}
+
+#[test]
 fn a_tail_that_retention_has_overtaken_stops_the_query() {
     let (kafka, topic) = (kafka(), random_topic("retained"));
     kafka.create_topic(&topic, 1, 1, &[]).unwrap();
@@ -170,4 +181,8 @@ fn a_pattern_is_a_table_of_all_matching_topics() {
     for mistyped in [cat, sql(&broker.address, &[], r#"from "App-*""#)] {
         fails(mistyped, 2, &["similar topics are app.db, app.web"]);
     }
+
+    let mut cat = crate::harness::logferry();
+    cat.args(["cat", "app.wbe", "--brokers", &broker.address]);
+    fails(cat, 2, &["does not exist", "similar topics are app.web"]);
 }

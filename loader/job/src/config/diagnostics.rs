@@ -87,7 +87,7 @@ pub fn extract<T: DeserializeOwned>(
     }
     read.filter(|_| lines.is_empty()).ok_or_else(|| {
         Failure::invalid(
-            format!("configuration of the {subject} is not valid"),
+            format!("the configuration of the {subject} is not valid"),
             lines,
         )
         .try_this(format!("correct it; {manual}"))
@@ -134,7 +134,7 @@ fn hidden_mistakes<T: DeserializeOwned>(layers: &Layers, merged: &Value) -> Vec<
             return Some(line(
                 origin,
                 &path,
-                "is a list, but another setting treats it as a table",
+                "the value is a list, but another setting treats it as a table",
             ));
         }
         let error = nest(&path.join("."), value.clone())

@@ -47,7 +47,7 @@ fn mismatch(found: &Actual, wanted: &str, in_sasl: bool) -> String {
         _ if in_sasl => return format!("must be {wanted}"),
         Actual::Str(text) if wants_many || may_hold_secret(text) => "text".to_owned(),
         Actual::Str(text) if text.parse::<i64>().is_ok() && wanted.contains("number") => {
-            return format!("is the text \"{text}\": write the number without quotes");
+            return format!("the value is the text \"{text}\"; write the number without quotes");
         }
         Actual::Str(text) => format!("the text \"{text}\""),
         Actual::Char(letter) => format!("the text \"{letter}\""),
@@ -59,7 +59,7 @@ fn mismatch(found: &Actual, wanted: &str, in_sasl: bool) -> String {
         Actual::Map => TABLE.to_owned(),
         _ => return format!("must be {wanted}"),
     };
-    format!("is {found}, must be {wanted}")
+    format!("the value is {found}, but it must be {wanted}")
 }
 
 /// Returns true if a text may be more than one plain value: part of a table, or an address with credentials.
