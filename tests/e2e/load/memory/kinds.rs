@@ -9,7 +9,7 @@ use serde_json::Value;
 use tempfile::TempDir;
 use test_support::{Process, Tmpfs};
 
-use super::{MIB, load_measured};
+use super::{MIB, debug_code, load_measured};
 use crate::harness::{Job, assert_success, logferry, now_ms, seeds};
 use crate::rng::Rng;
 
@@ -383,7 +383,7 @@ fn long_memory_kinds() {
         let mut first = None;
         let peaks = [64, 256, 1_024].map(|memory| {
             let (peak, files) = topic.load(&topic.job(memory));
-            if peak >= memory + OVERHEAD_MIB {
+            if peak >= memory + OVERHEAD_MIB + debug_code() / MIB {
                 problems.push(format!("seed {seed} took {peak} MiB with {memory} MiB"));
             }
             if *first.get_or_insert_with(|| files.clone()) != files {
