@@ -3,6 +3,9 @@
 //! A value that is JSON appears as compact JSON, other text as a string, and other bytes as `{"hex":"…"}`. Where that alone
 //! would not give the same bytes back, one further field does.
 
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+
 /// The field that is true if the value had a space after each comma and colon, as Python writes JSON.
 pub(super) const VALUE_SPACED: &str = "value_spaced";
 /// The field with the value's exact text, for any other layout and for JSON that reads like text, bytes or a tombstone.
@@ -44,13 +47,19 @@ pub(super) fn spaced(compact: &[u8]) -> Vec<u8> {
     spaced
 }
 
-/// Returns the bytes that compact JSON of the form `{"hex":"…"}` stands for.
-pub(super) fn from_hex_object(compact: &[u8]) -> Option<Vec<u8>> {
-    let object = Some(compact).filter(|json| json.starts_with(br#"{"hex":""#))?;
-    broker_avro::from_json::hex_bytes(str::from_utf8(object).ok()?)
+/// Returns the bytes that compact JSON of the form `{"hex":"…"}` or `{"$base64":"…"}` stands for.
+pub(super) fn from_bytes_object(compact: &[u8]) -> Option<Vec<u8>> {
+    let digits_after = |start: &[u8]| compact.strip_prefix(start)?.strip_suffix(br#""}"#);
+    if let Some(digits) = digits_after(br#"{"$base64":""#) {
+        return STANDARD.decode(digits).ok();
+    }
+
+    let digit = |digit: &u8| u8::try_from(char::from(*digit).to_digit(16)?).ok();
+    let byte = |pair: &[u8]| Some(digit(pair.first()?)? * 16 + digit(pair.get(1)?)?);
+    digits_after(br#"{"hex":""#)?.chunks(2).map(byte).collect()
 }
 
 /// Returns true if compact JSON would be read back as text, as bytes or as a tombstone.
 pub(super) fn is_ambiguous(compact: &[u8]) -> bool {
-    compact.starts_with(b"\"") || compact == b"null" || from_hex_object(compact).is_some()
+    compact.starts_with(b"\"") || compact == b"null" || from_bytes_object(compact).is_some()
 }

@@ -9,7 +9,7 @@ use loader_sql::arrow::error::ArrowError;
 use loader_sql::arrow::ipc::writer::StreamWriter;
 use loader_sql::json;
 use logferry_common::inexact::Inexact;
-use logferry_common::sql::OutputFormat;
+use logferry_common::sql::{OutputFormat, Sql};
 use parquet::arrow::ArrowWriter;
 use parquet::basic::{Compression, ZstdLevel};
 use parquet::file::properties::WriterProperties;
@@ -26,9 +26,23 @@ pub(crate) struct Style {
     pub(crate) is_lossless: bool,
 }
 
+impl Style {
+    pub(crate) const fn of(arguments: &Sql) -> Self {
+        Self {
+            is_exact: arguments.exact,
+            is_lossless: arguments.lossless,
+        }
+    }
+
+    /// Returns true if the types of a result must be final before its first row is written.
+    pub(crate) const fn settles_types(self, format: OutputFormat) -> bool {
+        self.is_lossless || matches!(format, OutputFormat::Arrow | OutputFormat::Parquet)
+    }
+}
+
 pub(crate) enum Encoder {
     Table(Table),
-    Json { is_lossless: bool, inexact: Inexact },
+    Json { is_lossless: bool },
     Csv(Csv),
     Arrow(Box<StreamWriter<Vec<u8>>>),
     Parquet(Box<ArrowWriter<Vec<u8>>>),
@@ -57,24 +71,22 @@ impl Encoder {
             }
             _ => Self::Json {
                 is_lossless: style.is_lossless,
-                inexact: Inexact::default(),
             },
         })
     }
 
-    /// Returns the next bytes. With `is_urgent`, a table does not wait for more rows to align with these.
+    /// Returns the next bytes. Lines of JSON get the mark `inexact`. With `is_urgent`, a table does not wait for more rows
+    /// to align with these.
     pub(crate) fn encode(
         &mut self,
         rows: &RecordBatch,
+        inexact: Inexact,
         is_urgent: bool,
     ) -> Result<Vec<u8>, ArrowError> {
         match self {
             Self::Table(table) => table.encode(rows, is_urgent),
             Self::Csv(csv) => csv.encode(rows),
-            Self::Json {
-                is_lossless,
-                inexact,
-            } => {
+            Self::Json { is_lossless } => {
                 let mut lines = Vec::new();
                 json::for_each_with(&StructArray::from(rows.clone()), *is_lossless, |row| {
                     lines.extend_from_slice(row);

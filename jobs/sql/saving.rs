@@ -11,7 +11,7 @@ use loader_job::failure::Failure;
 use loader_sql::{Engine, Settings};
 use logferry_common::sql::OutputFormat;
 
-use crate::exactness;
+use crate::exactness::Exactness;
 use crate::failures::{failure, incomplete, unwritable};
 use crate::output::{Encoder, Style};
 
@@ -56,20 +56,20 @@ pub(crate) async fn save(
         .tempfile_in(directory.unwrap_or_else(|| Path::new(".")))
         .map_err(cannot_write)?;
 
-    settings.settles_types =
-        style.is_lossless || matches!(format, OutputFormat::Arrow | OutputFormat::Parquet);
+    settings.settles_types = style.settles_types(format);
     let observer = Arc::clone(&settings.observer);
     let engine = Engine::new(settings).map_err(failure)?;
     let mut answer = engine.query(statement).await.map_err(failure)?;
     let mut encoder =
         Encoder::new(format, answer.schema(), style, usize::MAX).map_err(unwritable)?;
 
+    let mut exactness = Exactness::new(format, style.is_lossless);
     let mut count = 0;
     while let Some(rows) = answer.try_next().await.map_err(failure)? {
         count += rows.num_rows();
-        exactness::check(&answer, &rows, &mut encoder, &*observer);
+        let inexact = exactness.check(&answer, &rows, &*observer);
         partial
-            .write_all(&encoder.encode(&rows, false).map_err(unwritable)?)
+            .write_all(&encoder.encode(&rows, inexact, false).map_err(unwritable)?)
             .map_err(cannot_write)?;
     }
     partial

@@ -13,16 +13,18 @@ use loader_job::text::counted;
 use loader_pipeline::error::Exit;
 use loader_sql::arrow::array::AsArray as _;
 use loader_sql::{Engine, FollowSettings, Observer, Settings};
+use logferry_common::inexact::Inexact;
 use logferry_common::sql::{OutputFormat, Sources, Sql};
 use tokio::io::Interest;
 use tokio::net::unix::pipe;
 use tokio::signal::unix::{SignalKind, signal};
 
+use crate::exactness::Exactness;
 use crate::failures::{failure, incomplete, unwritable};
 use crate::output::{Encoder, Style, TruncationGuard};
 use crate::progress::Progress;
 use crate::running::RunningStatement;
-use crate::{exactness, saving, settings};
+use crate::{saving, settings};
 
 /// The time for which the Tab key may keep the prompt waiting.
 const COMPLETION_TIMEOUT: Duration = Duration::from_secs(5);
@@ -74,7 +76,7 @@ impl Session {
         }
         let progress = Arc::new(Progress::new());
         let mut settings = settings::engine(&arguments, sources);
-        settings.settles_types = is_binary || arguments.lossless;
+        settings.settles_types = Style::of(&arguments).settles_types(format);
         settings.observer = Arc::<Progress>::clone(&progress);
         Engine::new(settings.clone()).map_err(failure)?;
         Ok(Self {
@@ -152,7 +154,7 @@ impl Session {
         let progress = Arc::clone(&self.progress);
         let is_strict = self.arguments.strict;
         let is_refused = move || is_strict && progress.take_incomplete();
-        let style = self.style();
+        let style = Style::of(&self.arguments);
         let mut interrupt = signal(SignalKind::interrupt())?;
         let mut saving = RunningStatement::start(async move {
             let count = saving::save(settings, &statement, &file, style, is_refused).await?;
@@ -174,13 +176,6 @@ impl Session {
         // The warnings have said so, and they must not count against the next statement.
         self.progress.take_incomplete();
         ended
-    }
-
-    const fn style(&self) -> Style {
-        Style {
-            is_exact: self.arguments.exact,
-            is_lossless: self.arguments.lossless,
-        }
     }
 
     fn has_prompt(&self) -> bool {
@@ -265,23 +260,30 @@ impl Session {
             .filter(|_| self.arguments.output.is_none())
             .map_or(usize::MAX, |(_, width)| width.into());
         let (max_rows, mut count) = (screen.map_or(usize::MAX, |_| self.arguments.max_rows), 0);
-        let mut encoder = Encoder::new(self.format, answer.schema(), self.style(), max_width)
-            .map_err(unwritable)?;
+        let mut encoder = Encoder::new(
+            self.format,
+            answer.schema(),
+            Style::of(&self.arguments),
+            max_width,
+        )
+        .map_err(unwritable)?;
         // A signal is the usual end of an endless stream, which must then stay readable.
         let has_end = self.follow.as_ref().is_none_or(|follow| follow.once);
         let mut guard = TruncationGuard::new(self.format == OutputFormat::Arrow && has_end);
         let is_piped = !io::stdout().is_terminal();
+        let mut exactness = Exactness::new(self.format, self.arguments.lossless);
         while count <= max_rows
             && let Some(rows) = answer.try_next().await.map_err(failure)?
         {
-            if is_piped {
-                exactness::check(&answer, &rows, &mut encoder, &*self.progress);
-            }
+            let inexact = match is_piped {
+                true => exactness.check(&answer, &rows, &*self.progress),
+                false => Inexact::default(),
+            };
 
             let shown = rows.slice(0, rows.num_rows().min(max_rows - count));
             count += rows.num_rows();
             let bytes = encoder
-                .encode(&shown, self.follow.is_some())
+                .encode(&shown, inexact, self.follow.is_some())
                 .map_err(unwritable)?;
             if !write(guard.pass(bytes)).await? {
                 return Ok(());

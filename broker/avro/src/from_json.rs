@@ -319,25 +319,26 @@ impl<'a> Encoder<'a> {
                 parts.is_empty().then(|| bytes.concat())
             }
             _ if self.in_default => text(json)?.chars().map(|c| c.try_into().ok()).collect(),
-            _ => hex_bytes(json).or_else(|| STANDARD.decode(text(json)?).ok()),
+            _ => STANDARD
+                .decode(text(tagged_base64(json).unwrap_or(json))?)
+                .ok(),
         }
     }
 }
 
-/// Returns the bytes for which the JSON object `{"hex": "…"}` stands.
+/// Returns the JSON string in `{"$base64": "…"}`, as which `logferry sql --lossless` prints bytes.
+///
+/// The usual `{"hex": "…"}` of `sql` must not be accepted for a field. It stands beside bytes that are printed as text,
+/// and those would be misread as base64.
 #[doc(hidden)]
 #[must_use]
-pub fn hex_bytes(json: &str) -> Option<Vec<u8>> {
-    let digits = json
-        .strip_prefix('{')?
-        .trim_start()
-        .strip_prefix("\"hex\"")?;
-    let digits = digits.trim_start().strip_prefix(':')?.strip_suffix('}')?;
-    let digits = digits.trim().strip_prefix('"')?.strip_suffix('"')?;
+pub fn tagged_base64(json: &str) -> Option<&str> {
+    let rest = json.strip_prefix('{')?.trim_start();
+    let rest = rest.strip_prefix("\"$base64\"")?.trim_start();
+    let string = rest.strip_prefix(':')?.strip_suffix('}')?.trim();
 
-    let digit = |digit: &u8| u8::try_from(char::from(*digit).to_digit(16)?).ok();
-    let byte = |pair: &[u8]| Some(digit(pair.first()?)? * 16 + digit(pair.get(1)?)?);
-    digits.as_bytes().chunks(2).map(byte).collect()
+    let digits = string.strip_prefix('"')?.strip_suffix('"')?;
+    (!digits.contains('"')).then_some(string)
 }
 
 /// Charges one value, its text, and the parts of its type that encoding looks through.

@@ -40,6 +40,8 @@ pub(in crate::cli) struct Encoder {
     encoding: Encoding,
     /// The bytes before each datum.
     prefix: Vec<u8>,
+    pub(super) reads_base64: bool,
+    pub(super) keeps_nanoseconds: bool,
 }
 
 #[derive(Debug)]
@@ -47,6 +49,38 @@ enum Encoding {
     Avro(Arc<broker_avro::schema::Schema>),
     Protobuf(Arc<protobuf::Schema>, MessageId),
     Json,
+}
+
+impl Encoding {
+    /// Returns true if the schema has bytes, for which text is read as base64.
+    fn reads_base64(&self) -> bool {
+        match self {
+            Self::Avro(schema) => schema.types().any(|own| {
+                own.logical.is_none() && matches!(own.kind, Kind::Bytes | Kind::Fixed(..))
+            }),
+            Self::Protobuf(schema, id) => {
+                let mut fields = schema.with_parts(*id).flat_map(|message| &message.fields);
+                fields.any(|field| field.kind == protobuf::Kind::Bytes)
+            }
+            Self::Json => false,
+        }
+    }
+
+    /// Returns true if the schema can hold the nanoseconds of a time.
+    fn keeps_nanoseconds(&self) -> bool {
+        match self {
+            Self::Avro(schema) => schema.types().any(|own| {
+                matches!(
+                    own.logical,
+                    Some(Logical::Timestamp(Unit::Nanos) | Logical::LocalTimestamp(Unit::Nanos))
+                )
+            }),
+            Self::Protobuf(schema, id) => schema
+                .with_parts(*id)
+                .any(|message| message.meaning == Some(WellKnown::Timestamp)),
+            Self::Json => true,
+        }
+    }
 }
 
 impl SchemaArguments {
@@ -85,7 +119,10 @@ impl SchemaArguments {
         };
         let (bundle, id) = match config.map(registry_client) {
             Some(registry) if !is_file => {
-                let latest = registry.subject_bundle(name, None).await?;
+                let latest = registry
+                    .subject_bundle(name, None)
+                    .await
+                    .map_err(|error| or_a_file(name, error.into()))?;
                 (latest.bundle, Some(latest.id))
             }
             Some(registry) if framing.uses_registry() => {
@@ -114,6 +151,16 @@ impl SchemaArguments {
                 .for_each(|note| warn(note));
         }
         Encoder::new(schema, self.source.message.as_deref(), framing, id).map(Some)
+    }
+}
+
+/// Explains the failure to find the subject `name`, which may be the mistyped name of a file.
+fn or_a_file(name: &str, failure: Failure) -> Failure {
+    match name.contains(['.', '/']) {
+        true => failure.and_then_try(&format!(
+            "if `{name}` is meant as a file, correct its path, because it does not exist"
+        )),
+        false => failure,
     }
 }
 
@@ -155,37 +202,12 @@ impl Encoder {
             ParsedSchema::Avro(schema) => Encoding::Avro(schema),
             _ => Encoding::Json,
         };
-        Ok(Self { encoding, prefix })
-    }
-
-    /// Returns true if the schema has bytes, for which text is read as base64.
-    pub(super) fn reads_base64(&self) -> bool {
-        match &self.encoding {
-            Encoding::Avro(schema) => schema.types().any(|own| {
-                own.logical.is_none() && matches!(own.kind, Kind::Bytes | Kind::Fixed(..))
-            }),
-            Encoding::Protobuf(schema, id) => {
-                let mut fields = schema.with_parts(*id).flat_map(|message| &message.fields);
-                fields.any(|field| field.kind == protobuf::Kind::Bytes)
-            }
-            Encoding::Json => false,
-        }
-    }
-
-    /// Returns true if the schema can hold the nanoseconds of a time.
-    pub(super) fn keeps_nanoseconds(&self) -> bool {
-        match &self.encoding {
-            Encoding::Avro(schema) => schema.types().any(|own| {
-                matches!(
-                    own.logical,
-                    Some(Logical::Timestamp(Unit::Nanos) | Logical::LocalTimestamp(Unit::Nanos))
-                )
-            }),
-            Encoding::Protobuf(schema, id) => schema
-                .with_parts(*id)
-                .any(|message| message.meaning == Some(WellKnown::Timestamp)),
-            Encoding::Json => true,
-        }
+        Ok(Self {
+            reads_base64: encoding.reads_base64(),
+            keeps_nanoseconds: encoding.keeps_nanoseconds(),
+            encoding,
+            prefix,
+        })
     }
 
     /// Returns the record's value, or the reason that the JSON does not fit. A JSON Schema is not checked.

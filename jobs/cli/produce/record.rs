@@ -33,10 +33,10 @@ impl Produce {
         };
 
         let fault = match &self.encoder {
-            Some(encoder) if inexact.has_bytes_as_text && encoder.reads_base64() => {
+            Some(encoder) if inexact.has_bytes_as_text && encoder.reads_base64 => {
                 "bytes as text, which would be read as base64"
             }
-            Some(encoder) if inexact.has_rounded_times && encoder.keeps_nanoseconds() => {
+            Some(encoder) if inexact.has_rounded_times && encoder.keeps_nanoseconds => {
                 "times that have lost their nanoseconds"
             }
             _ => return Ok(unmarked.into()),
@@ -160,7 +160,7 @@ fn encode(encoder: &Encoder, line: &[u8]) -> Result<Bytes, BadLine> {
         let remedy = if mentions(&["_topic", "_rest"]) {
             "correct the line or the schema; in `sql`, select the schema's fields instead of `*`"
         } else if mentions(&["bytes", "fixed", "base64"]) {
-            "correct the line or the schema; bytes must be base64 or {\"hex\": \"…\"}, as `sql --lossless` prints them"
+            "correct the line or the schema; bytes must be base64, so add --lossless to `sql` if the rows come from it"
         } else {
             "correct the line or the schema"
         };

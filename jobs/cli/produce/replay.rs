@@ -14,7 +14,7 @@ use super::input::{BadLine, json_object};
 use super::time::{Unit, time_ms};
 use crate::cli::formats::JAVA_TYPES;
 use crate::cli::record_json::{
-    RAW_KEY, RAW_VALUE, VALUE_SPACED, from_hex_object, push_compact, spaced,
+    RAW_KEY, RAW_VALUE, VALUE_SPACED, from_bytes_object, push_compact, spaced,
 };
 
 const FIELDS: [&str; 10] = [
@@ -75,8 +75,8 @@ impl<'a> PrintedRecord<'a> {
     }
 
     pub(super) fn has_key_as_bytes(&self) -> bool {
-        let is_hex = |json: &str| from_hex_object(&compact(json.as_bytes())).is_some();
-        self.field(RAW_KEY).is_some() || self.field("key").is_some_and(is_hex)
+        let is_bytes = |json: &str| from_bytes_object(&compact(json.as_bytes())).is_some();
+        self.field(RAW_KEY).is_some() || self.field("key").is_some_and(is_bytes)
     }
 
     fn key(&self) -> Result<Option<Bytes>, BadLine> {
@@ -208,5 +208,5 @@ fn bytes_of(field: &str, json: &str) -> Result<Bytes, BadLine> {
         return Ok(text.into());
     }
     let json = compact(json.as_bytes());
-    Ok(from_hex_object(&json).unwrap_or(json).into())
+    Ok(from_bytes_object(&json).unwrap_or(json).into())
 }

@@ -6,6 +6,8 @@
 use std::io::Write as _;
 use std::sync::Arc;
 
+use base64::display::Base64Display;
+use base64::engine::general_purpose::STANDARD;
 use datafusion::arrow::array::{
     Array, ArrayRef, AsArray as _, BinaryArray, Float64Array, make_array,
 };
@@ -34,7 +36,7 @@ pub(crate) fn as_in_records(values: &dyn Array) -> Result<Vec<Option<String>>, A
     let mut texts = Vec::with_capacity(values.len());
     let encoders = LosslessEncoders {
         shows_types: false,
-        prints_only_hex: false,
+        tags_bytes: false,
     };
     encode(values, encoders, |text| {
         texts.push((text != b"null").then(|| String::from_utf8_lossy(text).into_owned()));
@@ -50,16 +52,16 @@ pub fn for_each(values: &dyn Array, visit: impl FnMut(&[u8])) -> Result<(), Arro
     for_each_with(values, false, visit)
 }
 
-/// Like [`for_each`]. With `prints_only_hex`, bytes are `{"hex": "…"}` even if they are text.
+/// Like [`for_each`]. With `tags_bytes`, all bytes are `{"$base64": "…"}`, even if they are text.
 #[doc(hidden)]
 pub fn for_each_with(
     values: &dyn Array,
-    prints_only_hex: bool,
+    tags_bytes: bool,
     visit: impl FnMut(&[u8]),
 ) -> Result<(), ArrowError> {
     let encoders = LosslessEncoders {
         shows_types: true,
-        prints_only_hex,
+        tags_bytes,
     };
     encode(values, encoders, visit)
 }
@@ -113,7 +115,7 @@ fn encode(
 #[derive(Debug)]
 struct LosslessEncoders {
     shows_types: bool,
-    prints_only_hex: bool,
+    tags_bytes: bool,
 }
 
 impl EncoderFactory for LosslessEncoders {
@@ -131,7 +133,7 @@ impl EncoderFactory for LosslessEncoders {
                     cast(array, &DataType::Binary)?.as_binary().clone(),
                 )))
             }
-            bytes if bytes.is_binary() && self.prints_only_hex => Box::new(HexEncoder(
+            bytes if bytes.is_binary() && self.tags_bytes => Box::new(Base64Encoder(
                 cast(array, &DataType::Binary)?.as_binary().clone(),
             )),
             DataType::Binary | DataType::LargeBinary | DataType::BinaryView => Box::new(
@@ -193,24 +195,21 @@ impl Encoder for BytesEncoder {
         if let Ok(text) = str::from_utf8(bytes) {
             return drop(serde_json::to_writer(out, text));
         }
-        put_hex(bytes, out);
+        out.extend_from_slice(b"{\"hex\":\"");
+        for byte in bytes {
+            drop(write!(out, "{byte:02x}"));
+        }
+        out.extend_from_slice(b"\"}");
     }
 }
 
-struct HexEncoder(BinaryArray);
+struct Base64Encoder(BinaryArray);
 
-impl Encoder for HexEncoder {
+impl Encoder for Base64Encoder {
     fn encode(&mut self, row: usize, out: &mut Vec<u8>) {
-        put_hex(self.0.value(row), out);
+        let digits = Base64Display::new(self.0.value(row), &STANDARD);
+        drop(write!(out, r#"{{"$base64":"{digits}"}}"#));
     }
-}
-
-fn put_hex(bytes: &[u8], out: &mut Vec<u8>) {
-    out.extend_from_slice(b"{\"hex\":\"");
-    for byte in bytes {
-        drop(write!(out, "{byte:02x}"));
-    }
-    out.extend_from_slice(b"\"}");
 }
 
 struct JsonEncoder(BytesEncoder);

@@ -267,9 +267,13 @@ impl Table {
 
     /// Prepares the types for a stream, in which they cannot widen later.
     pub(crate) fn for_stream(mut self) -> Self {
-        // Avro's schemas state the unit of each time, so none is finer than its column.
+        // Avro's schemas state the unit of each time, so none is finer than its column, except in an Iceberg table.
         let format = self.log.as_ref().map(|log| &log.tail.plan().format);
-        if !matches!(format, Some(ValueFormat::Avro { .. })) {
+        let were_rounded = self
+            .archive
+            .as_ref()
+            .is_some_and(|archive| !archive.summary.rounded_times.is_empty());
+        if were_rounded || !matches!(format, Some(ValueFormat::Avro { .. })) {
             self.fields.expect_finer_times();
             self.widen();
         }

@@ -17,7 +17,7 @@ import org.apache.kafka.common.serialization.ByteArraySerializer;
 public final class Replayed {
   private static final String[] TEXTS = {
     "", " ", "text", "\"text\"", "null", " null", "true", "1.10", "1e400", "12345678901234567890123", "{\"hex\":\"00\"}",
-    "{\"hex\": \"\"}", "{\"hex\":\"0\"}", "{\"a\":1,\"a\":2}", "{\"a\": [1, \"x, y: z\\\"\"], \"b\": {}}", "{\n  \"a\" : 1\n}\n",
+    "{\"$base64\":\"AA==\"}", "{\"hex\": \"\"}", "{\"hex\":\"0\"}", "{\"a\":1,\"a\":2}", "{\"a\": [1, \"x, y: z\\\"\"], \"b\": {}}", "{\n  \"a\" : 1\n}\n",
     "[1,2] ", "{\"a\":\"\\u00e9\\ud800\"}", "\"\\ud800\"", "line\r\nbreak", "\ufeff{}", "\u0000", "{\"a\":"
   };
 

@@ -588,6 +588,16 @@ fn produce_encodes_cat_decodes_and_init_writes_the_job() {
         &String::from_utf8_lossy(&refused.stderr),
         "line 1 does not fit the schema: `n` is not a valid long",
     );
+    let mistyped = produce(
+        brokers,
+        "t",
+        &["--registry", &url, "--schema", "t.avcs"],
+        &lines[..1],
+    );
+    assert_has(
+        &String::from_utf8_lossy(&mistyped.stderr),
+        "if `t.avcs` is meant as a file",
+    );
     let command = |name: &str| {
         let mut command = logferry();
         command

@@ -29,7 +29,7 @@ fn assert_rounds(job: &Job) {
     // Only a time with a date has a type of nanoseconds.
     if time.contains('T') {
         let rounded = job.sql(&[], "select time from job").output().unwrap();
-        assert_has(&String::from_utf8_lossy(&rounded.stderr), "add --lossless");
+        assert_has(&String::from_utf8_lossy(&rounded.stderr), "use --lossless");
 
         let rows = json_lines(&mut job.sql(&["--lossless"], "select time from job"));
         assert_has(&rows[0]["time"].to_string(), "22:14:15.123456789");

@@ -3,10 +3,11 @@
 use std::fs;
 use std::process::Command;
 
+use serde_json::Value;
 use tempfile::TempDir;
 
 use super::{fails, printed, sql};
-use crate::harness::{OurBroker, assert_has, logferry};
+use crate::harness::{OurBroker, assert_has, assert_success, logferry};
 
 const AVRO: &str = r#"{"type": "record", "name": "Login", "fields": [
     {"name": "key", "type": "bytes"},
@@ -137,6 +138,58 @@ fn bytes_pass_through_sql_exactly_or_not_at_all() {
         let everything = scene.select("*", &["--lossless"]).0;
         fails(scene.encode("all", &everything), 65, &["instead of `*`"]);
     }
+}
+
+#[test]
+fn bytes_without_the_mark_are_refused_if_any_is_binary() {
+    for (format, schema, lines, columns) in [
+        ("avro", AVRO, AVRO_LINES, "key, digest, parts, count"),
+        ("protobuf", PROTOBUF, PROTOBUF_LINES, "key, parts"),
+    ] {
+        let scene = Scene::new(format, schema, lines);
+        let through_a_script = |flags: &[&str]| -> String {
+            let statement = format!("select {columns} from source order by _offset desc");
+            let rows = printed(scene.sql(&statement, flags)).0;
+            let rewritten = |row: &str| format!("{}\n", row.parse::<Value>().unwrap());
+            rows.lines().map(rewritten).collect()
+        };
+
+        let refused = scene.encode("refused", &through_a_script(&[]));
+        fails(refused, 65, &["line 1", "--lossless"]);
+        assert_eq!(scene.stored("refused"), b"");
+
+        printed(scene.encode("again", &through_a_script(&["--lossless"])));
+        let values = |topic: &str| {
+            printed(scene.sql(&format!("select _value from {topic} order by key"), &[])).0
+        };
+        assert_eq!(values("again"), values("source"));
+    }
+}
+
+#[test]
+fn every_format_for_programs_warns_of_its_inexact_values() {
+    let warning = |scene: &Scene, column: &str, flags: &[&str]| {
+        let mut command = scene.sql(&format!("select {column} from source"), flags);
+        let output = command.output().unwrap();
+        assert_success(&output);
+        String::from_utf8(output.stderr).unwrap()
+    };
+
+    let bytes = Scene::new("protobuf", PROTOBUF, PROTOBUF_LINES);
+    assert_has(
+        &warning(&bytes, "key", &["--output=csv"]),
+        "--output json --lossless",
+    );
+    assert_eq!(warning(&bytes, "key", &["--output=parquet"]), "");
+
+    let times = Scene::new("protobuf", TRIP, TRIP_LINES);
+    for output in ["--output=csv", "--output=arrow", "--output=parquet"] {
+        assert_has(&warning(&times, "began", &[output]), "`began` are rounded");
+    }
+    assert_eq!(
+        warning(&times, "began", &["--output=parquet", "--lossless"]),
+        ""
+    );
 }
 
 #[test]

@@ -1,11 +1,10 @@
 //! Translates the values that `logferry sql` spells differently from Protobuf's JSON mapping.
 //!
-//! It prints a duration as a number of seconds, an enum value without a name as digits in quotes, and bytes as `{"hex": "…"}`.
+//! It prints a duration as a number of seconds, an enum value without a name as digits in quotes, and bytes as `{"$base64": "…"}`.
 
 use std::collections::BTreeMap;
+use std::iter::repeat_n;
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
 use broker_avro::from_json;
 use prost_reflect::{FieldDescriptor, Kind, MessageDescriptor};
 use serde_json::value::RawValue;
@@ -31,6 +30,8 @@ pub(super) fn in_json_mapping(message: &MessageDescriptor, json: &str) -> Option
         let start = part.as_ptr().addr() - json.as_ptr().addr();
         edited.push_str(json.get(copied..start)?);
         edited.push_str(&replacement);
+        // The padding keeps the columns in an error message true to the input.
+        edited.extend(repeat_n(' ', part.len().saturating_sub(replacement.len())));
         copied = start + part.len();
     }
     Some(edited + json.get(copied..)?)
@@ -45,8 +46,7 @@ fn edit_value<'a>(kind: &Kind, json: &'a str, depth: usize, edits: &mut Edits<'a
     let is_wrapper =
         |message: &MessageDescriptor| message.full_name() == "google.protobuf.BytesValue";
     if *kind == Kind::Bytes || kind.as_message().is_some_and(is_wrapper) {
-        let base64 = from_json::hex_bytes(json).map(|bytes| STANDARD.encode(bytes));
-        edits.extend(base64.map(|base64| (json, format!("\"{base64}\""))));
+        edits.extend(from_json::tagged_base64(json).map(|string| (json, string.to_owned())));
     }
 
     let Some(message) = kind.as_message().filter(|_| depth < MAX_DEPTH) else {

@@ -70,8 +70,24 @@ impl ColumnMerge {
             (DataType::List(element), _, Some(stored)) => {
                 self.lists(stored, leftovers, element, selection)
             }
-            (DataType::Map(entries, is_sorted), ..) if let Some(stored) = stored.as_map_opt() => {
-                self.maps(stored, leftovers, entries, *is_sorted, selection)
+            (DataType::Map(entries, is_sorted), ..)
+                if let Some(stored) = stored.as_map_opt()
+                    && let DataType::Struct(fields) = entries.data_type()
+                    && let Some(value) = fields.last() =>
+            {
+                let values = self.map_values(stored, leftovers, value.data_type(), selection)?;
+                let merged = StructArray::try_new(
+                    fields.clone(),
+                    vec![Arc::clone(stored.keys()), values],
+                    None,
+                )?;
+                Ok(Arc::new(MapArray::try_new(
+                    Arc::clone(entries),
+                    stored.offsets().clone(),
+                    merged,
+                    stored.nulls().cloned(),
+                    *is_sorted,
+                )?))
             }
             _ => self.scalars(stored, leftovers, wanted),
         }
@@ -168,12 +184,11 @@ impl ColumnMerge {
     }
 
     /// Merges the values of the stored entries. A leftover adds no entry.
-    fn maps(
+    fn map_values(
         &mut self,
         stored: &MapArray,
         leftovers: &Leftovers<'_>,
-        entries: &FieldRef,
-        is_sorted: bool,
+        wanted: &DataType,
         selection: Selection<'_>,
     ) -> Result<ArrayRef, ArrowError> {
         let keys = cast(stored.keys(), &DataType::Utf8)?;
@@ -193,26 +208,7 @@ impl ColumnMerge {
             self.misfits += unused.len() as u64;
         }
 
-        let fields = match entries.data_type() {
-            DataType::Struct(fields) => fields,
-            _ => stored.entries().fields(),
-        };
-        let wanted = fields
-            .last()
-            .map_or_else(|| stored.value_type(), |value| value.data_type());
-        let values = self.merge(stored.values(), &inner, wanted, selection)?;
-        let merged = StructArray::try_new(
-            fields.clone(),
-            vec![Arc::clone(stored.keys()), values],
-            None,
-        )?;
-        Ok(Arc::new(MapArray::try_new(
-            Arc::clone(entries),
-            stored.offsets().clone(),
-            merged,
-            stored.nulls().cloned(),
-            is_sorted,
-        )?))
+        self.merge(stored.values(), &inner, wanted, selection)
     }
 
     fn scalars(

@@ -85,11 +85,11 @@ impl TableScan {
             })
         });
         let files = files.unwrap_or_default();
-        for key in columns
+        let mut keys = columns
             .fields()
             .iter()
-            .flat_map(|column| table.fields.keys_of(column))
-        {
+            .flat_map(|column| table.fields.keys_of(column));
+        for key in keys.clone() {
             let dropped = table
                 .archive
                 .as_ref()
@@ -104,10 +104,6 @@ impl TableScan {
         let inputs = table.fields.inputs(&columns, !has_fixed_types);
 
         // Only the rest column would show which times the loads have rounded.
-        let mut keys = columns
-            .fields()
-            .iter()
-            .flat_map(|column| table.fields.keys_of(column));
         if has_fixed_types
             && !files.is_empty()
             && let Some(archive) = &table.archive
