@@ -47,6 +47,11 @@ class LongTest:
             return DEFAULT_LIMIT_SECONDS
         return int(stated[1]) * (60 if stated[2] == "minute" else 1)
 
+    @property
+    def needs_release(self) -> bool:
+        """Whether the reason says that the test needs a release build, because an unoptimised one would be too slow."""
+        return "needs a release build" in self.reason
+
     def begins_with(self, word: str) -> bool:
         return any(part.startswith(f"long_{word}") for part in self.path.split("::"))
 
@@ -70,6 +75,12 @@ def build_and_list() -> list[LongTest]:
             if suite != FIXTURES:
                 tests += list_suite(suite, Path(message["executable"]), directory)
     return sorted(tests, key=lambda test: test.name)
+
+
+def build_release(target: Path) -> Path:
+    """Builds the optimised program, which has no fail-points, and returns its path."""
+    subprocess.run(["cargo", "build", "--locked", "--release"], check=True)
+    return target.resolve() / "release" / "logferry"
 
 
 def list_suite(suite: str, binary: Path, directory: Path) -> list[LongTest]:

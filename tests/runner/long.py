@@ -14,8 +14,8 @@ import time
 from pathlib import Path
 from typing import NoReturn, TypedDict
 
-from catalog import LongTest, build_and_list, list_suite, select
-from supervise import MISSING_SERVICE, Outcome, run_test
+from catalog import LongTest, build_and_list, build_release, list_suite, select
+from supervise import MISSING_SERVICE, PROGRAM, Outcome, run_test
 
 USAGE_ERROR = 64
 INTERRUPTED = 130
@@ -117,8 +117,9 @@ def run_all(tests: list[LongTest], folder: Path, progress: Path | None) -> dict[
         if test.name in results:
             continue
         print(f"[{number}/{len(tests)}] {test.name}", flush=True)
+        program = build_release(folder.parent) if test.needs_release and PROGRAM not in os.environ else None
         begin = time.monotonic()
-        outcome = run_test(test, log_of(test, folder), shows_output=progress is None)
+        outcome = run_test(test, log_of(test, folder), shows_output=progress is None, program=program)
         results[test.name] = {"outcome": outcome, "seconds": time.monotonic() - begin}
 
         if progress:

@@ -17,6 +17,9 @@ from catalog import LongTest
 # `test_support::Missing` begins its message with these words.
 MISSING_SERVICE = "a service is missing: "
 
+# The variable that names the `logferry` under test.
+PROGRAM = "LOGFERRY_TEST_BINARY"
+
 # The guards and janitors of `test_support::process` get this long to stop their services and remove their files.
 CLEANUP_SECONDS = 30
 
@@ -31,8 +34,8 @@ class Outcome(StrEnum):
     TIMED_OUT = "timed out"
 
 
-def run_test(test: LongTest, log: Path, shows_output: bool) -> Outcome:
-    """Runs the test in a session of its own, in which it also starts its services."""
+def run_test(test: LongTest, log: Path, shows_output: bool, program: Path | None) -> Outcome:
+    """Runs the test in a session of its own, in which it also starts its services. `program` replaces its `logferry`."""
     # A test that is killed cannot remove its temporary files. Some tests create them as another user.
     temporary = tempfile.mkdtemp(prefix="long")
     os.chmod(temporary, 0o1777)
@@ -41,7 +44,7 @@ def run_test(test: LongTest, log: Path, shows_output: bool) -> Outcome:
         process = subprocess.Popen(
             ["sh", "-c", ON_A_LEASH, "sh", str(test.binary), "--ignored", "--nocapture", "--exact", test.path],
             cwd=test.directory,
-            env=os.environ | {"TMPDIR": temporary},
+            env=os.environ | {"TMPDIR": temporary} | ({PROGRAM: str(program)} if program else {}),
             stdin=subprocess.PIPE,
             stdout=output,
             stderr=output,

@@ -372,7 +372,8 @@ fn a_step_costs_no_more_as_the_export_grows() {
 }
 
 #[test]
-#[ignore = "The calls of one step of an export are counted after a year of loads. Run: tests/long export_year"]
+#[ignore = "The calls of one step of an export are counted after a year of loads. It needs a release build, and may \
+            take up to 60 minutes. Run: tests/long export_year"]
 fn long_export_year_of_hourly_loads_makes_no_step_dearer() {
     a_step_costs_the_same_after(365, 1);
 }

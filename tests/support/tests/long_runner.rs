@@ -6,6 +6,7 @@
 )]
 
 use std::fs;
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
 use std::time::Duration;
@@ -65,6 +66,12 @@ mod fixtures {
     #[ignore = "tests/long mixed"]
     fn long_mixed_4_passes() {
         assert_eq!(std::env::var("LOGFERRY_TEST_SEEDS").unwrap(), "3..5");
+    }
+
+    #[test]
+    #[ignore = "needs a release build: tests/long fast"]
+    fn long_fast() {
+        note("program", &std::env::var("LOGFERRY_TEST_BINARY").unwrap());
     }
 
     #[test]
@@ -240,4 +247,28 @@ fn an_unknown_group_or_area_gets_the_known_ones() {
     for part in ["no area 'loader/pipe'", "loader/pipeline", "e2e/tables"] {
         assert!(text.contains(part), "{text}");
     }
+}
+
+#[test]
+fn a_test_that_needs_a_release_build_gets_one() {
+    let folder = TempDir::new().unwrap();
+    let cargo = folder.path().join("cargo");
+    fs::write(&cargo, "#!/bin/sh\necho \"cargo $*\"\n").unwrap();
+    fs::set_permissions(&cargo, fs::Permissions::from_mode(0o755)).unwrap();
+    let path = format!(
+        "{}:{}",
+        folder.path().display(),
+        std::env::var("PATH").unwrap()
+    );
+
+    let mut command = runner(folder.path(), "fast");
+    command.env("PATH", path).env_remove("LOGFERRY_TEST_BINARY");
+    let text = printed(command.output().unwrap(), 0);
+
+    assert!(text.contains("cargo build --locked --release"), "{text}");
+    let program = fs::read_to_string(folder.path().join("program")).unwrap();
+    assert_eq!(
+        Path::new(program.trim()),
+        folder.path().join("release/logferry")
+    );
 }

@@ -1,4 +1,4 @@
-//! The delay of a continuous load, and its cost over many runs. Give them a release build in `LOGFERRY_TEST_BINARY`.
+//! The delay of a continuous load, and its cost over many runs.
 #![expect(clippy::cast_precision_loss, reason = "the figures are ratios")]
 
 use std::fs;
@@ -28,8 +28,8 @@ struct Sample {
 }
 
 #[test]
-#[ignore = "The cost of a continuous load's turn is measured over 20,000 turns. It may take up to 60 minutes. \
-            Run: tests/long continuous_cost"]
+#[ignore = "The cost of a continuous load's turn is measured over 20,000 turns. It needs a release build, and may \
+            take up to 60 minutes. Run: tests/long continuous_cost"]
 fn long_continuous_cost_stays_flat() {
     let table = Fixture::new("[iceberg]\n[limits]\nmax_offsets_per_partition = 10\n");
     let start_ms = now_ms();
@@ -145,8 +145,8 @@ fn produce_for(broker: &OurBroker, seconds: u32) {
 }
 
 #[test]
-#[ignore = "The delay from a producer to a reader of the table is measured for 20 minutes. It may take up to 40 \
-            minutes. Run: tests/long continuous_delay"]
+#[ignore = "The delay from a producer to a reader of the table is measured for 20 minutes. It needs a release build, \
+            and may take up to 40 minutes. Run: tests/long continuous_delay"]
 fn long_continuous_delay_from_the_producer_to_a_reader() {
     const SECONDS: u32 = 1_200;
     let [live, offline] = [(); 2].map(|()| OurBroker::start());
