@@ -65,7 +65,7 @@ pub struct Sql {
     #[arg(long, requires = "output")]
     pub exact: bool,
     /// Keep the nanoseconds of timestamps, and print all bytes in JSON as tagged base64, so that `produce --schema` gets the exact values.
-    #[arg(long, conflicts_with = "into")]
+    #[arg(long)]
     pub lossless: bool,
     /// Exit with 76 if the answer is incomplete, as the warnings say.
     #[arg(long)]

@@ -43,7 +43,7 @@ impl Exactness {
             self.found.has_bytes_as_text = true;
             observer.warn(&format!(
                 "the bytes in `{column}` are printed as text, which `produce --schema` cannot tell from base64; \
-                 use {flags} for that, or select `::text` if they are text"
+                 use {flags} to encode them again, or select `::text` if you only read them"
             ));
         }
 

@@ -3,6 +3,7 @@
 use std::mem::take;
 use std::sync::Arc;
 
+use loader_job::failure::Failure;
 use loader_sql::arrow::array::{RecordBatch, StructArray};
 use loader_sql::arrow::datatypes::SchemaRef;
 use loader_sql::arrow::error::ArrowError;
@@ -32,6 +33,17 @@ impl Style {
             is_exact: arguments.exact,
             is_lossless: arguments.lossless,
         }
+    }
+
+    /// Refuses a format that cannot have this style.
+    pub(crate) fn check(self, format: OutputFormat) -> Result<(), Failure> {
+        if format == OutputFormat::Csv && self.is_lossless {
+            return Err(Failure::usage(
+                "--lossless cannot be used with CSV, which does not distinguish bytes from text",
+            )
+            .try_this("choose JSON or Parquet, as with --output json"));
+        }
+        Ok(())
     }
 
     /// Returns true if the types of a result must be final before its first row is written.

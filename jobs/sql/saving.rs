@@ -45,6 +45,7 @@ pub(crate) async fn save(
     is_refused: impl FnOnce() -> bool,
 ) -> Result<usize, Failure> {
     let format = format_of(file)?;
+    style.check(format)?;
     let cannot_write =
         |error: std::io::Error| Failure::usage(format!("cannot write {}: {error}", file.display()));
     let directory = file

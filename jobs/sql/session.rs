@@ -62,12 +62,7 @@ impl Session {
             )
             .try_this("logferry sql --output parquet \"select …\" > FILE"));
         }
-        if format == OutputFormat::Csv && arguments.lossless {
-            return Err(Failure::usage(
-                "--lossless cannot be used with CSV, which does not distinguish bytes from text",
-            )
-            .try_this("use --output json or --output parquet"));
-        }
+        Style::of(&arguments).check(format)?;
         if format == OutputFormat::Parquet && follow.as_ref().is_some_and(|follow| !follow.once) {
             return Err(Failure::usage(
                 "a Parquet file cannot be read before its end, and this statement has none",

@@ -66,6 +66,27 @@ fn a_value_that_a_script_has_edited_is_sent_as_edited() {
 }
 
 #[test]
+fn a_long_integer_that_a_script_has_rounded_is_refused() {
+    let broker = Broker::with_topic(&[]);
+    let value = r#"{"id":9007199254740993,"ns":1799143200123456789,"text":"12345678901234567890"}"#;
+    ends(&broker.produce(value, ""), 0, &[]);
+    let line = broker.ok(&["cat", "t", "--output", "json"]);
+
+    for (exact, rounded) in [
+        (":9007199254740993", ":9007199254740992"),
+        (":1799143200123456789", ":1.7991432001234568e+18"),
+    ] {
+        let output = broker.produce(line.replace(exact, rounded), "--format records");
+        ends(&output, 65, &["has rounded it", "jq 1.7"]);
+    }
+
+    let edited = line.replace(":9007199254740993", ":7");
+    ends(&broker.produce(line + &edited, "--format records"), 0, &[]);
+    let expected = [value, value, &value.replace("9007199254740993", "7"), ""];
+    assert_eq!(broker.ok(&["cat", "t"]), expected.join("\n"));
+}
+
+#[test]
 fn a_line_that_is_no_record_is_named_after_the_earlier_ones_are_sent() {
     let broker = Broker::with_topic(&[]);
     for (line, cause) in [
@@ -83,6 +104,11 @@ fn a_line_that_is_no_record_is_named_after_the_earlier_ones_are_sent() {
             r#"{"value": 1, "partition": 0, "timestamp": "soon"}"#,
             "no time",
         ),
+        (
+            r#"{"value": {"$base64": "AA==", "n": 1}, "partition": 0}"#,
+            "more than base64",
+        ),
+        (r#"{"value": 1, "key_decoded": true}"#, "--key-format"),
         (r#"{"value": 1}"#, "--keep-partitions"),
         (r#"{"value": 1, "partition": 7}"#, "partition 7"),
     ] {
@@ -94,7 +120,7 @@ fn a_line_that_is_no_record_is_named_after_the_earlier_ones_are_sent() {
             .all(|part| said.contains(part));
         assert!(!output.status.success() && names_all, "{line}: {said}");
     }
-    assert_eq!(broker.ok(&["cat", "t"]), "0\n".repeat(7));
+    assert_eq!(broker.ok(&["cat", "t"]), "0\n".repeat(9));
 
     ends(
         &broker.produce("", "--format records --key user"),

@@ -319,9 +319,7 @@ impl<'a> Encoder<'a> {
                 parts.is_empty().then(|| bytes.concat())
             }
             _ if self.in_default => text(json)?.chars().map(|c| c.try_into().ok()).collect(),
-            _ => STANDARD
-                .decode(text(tagged_base64(json).unwrap_or(json))?)
-                .ok(),
+            _ => tagged_bytes(json).or_else(|| STANDARD.decode(text(json)?).ok()),
         }
     }
 }
@@ -339,6 +337,13 @@ pub fn tagged_base64(json: &str) -> Option<&str> {
 
     let digits = string.strip_prefix('"')?.strip_suffix('"')?;
     (!digits.contains('"')).then_some(string)
+}
+
+/// Returns the bytes in `{"$base64": "…"}`.
+#[doc(hidden)]
+#[must_use]
+pub fn tagged_bytes(json: &str) -> Option<Vec<u8>> {
+    STANDARD.decode(text(tagged_base64(json)?)?).ok()
 }
 
 /// Charges one value, its text, and the parts of its type that encoding looks through.

@@ -3,11 +3,12 @@
 use broker_client::protocol::ids::TopicName;
 use broker_client::protocol::record::Record;
 use clap::ValueEnum;
-use loader_pipeline::decode::json::is_json;
+use loader_pipeline::decode::json::{is_json, string_of};
 use serde_json::value::RawValue;
 
 use crate::cli::record_json::{
-    RAW_KEY, RAW_VALUE, VALUE_SPACED, is_ambiguous, push_compact, spaced,
+    KEY_DECODED, LONG_INTEGERS, RAW_KEY, RAW_VALUE, VALUE_DECODED, VALUE_SPACED, compact,
+    is_ambiguous, long_integers, push_compact, spaced,
 };
 use crate::text::is_visible;
 
@@ -62,6 +63,19 @@ pub(super) fn json_line(
         line.extend_from_slice(name.as_bytes());
         serde_json::to_writer(&mut line, &number)?;
     }
+    let decoded_parts = [
+        (KEY_DECODED, key.filter(|_| !has_java_key), record.key),
+        (VALUE_DECODED, decoded, record.value),
+    ];
+    for (name, shown, stored) in decoded_parts {
+        if shown
+            .zip(stored)
+            .is_some_and(|(shown, stored)| !shows_bytes(shown, stored))
+        {
+            line.extend_from_slice(format!(",\"{name}\":true").as_bytes());
+        }
+    }
+
     line.extend_from_slice(b",\"key\":");
     match key {
         Some(key) => push_decoded(key, &mut line)?,
@@ -80,13 +94,28 @@ pub(super) fn json_line(
         line.push(b']');
     }
     line.extend_from_slice(b"],\"value\":");
-    match (decoded, record.value) {
+    let json = decoded
+        .map(str::as_bytes)
+        .or_else(|| record.value.filter(|value| is_json(value)));
+    match (decoded, json) {
         (Some(decoded), _) => push_decoded(decoded, &mut line)?,
-        (None, Some(json)) if is_json(json) => push_json_value(json, &mut line)?,
-        (None, value) => push_text(value, &mut line)?,
+        (None, Some(json)) => push_json_value(json, &mut line)?,
+        (None, None) => push_text(record.value, &mut line)?,
+    }
+
+    let long = json.map(long_integers).unwrap_or_default();
+    if !long.is_empty() {
+        line.extend_from_slice(format!(",\"{LONG_INTEGERS}\":").as_bytes());
+        serde_json::to_writer(&mut line, &long)?;
     }
     line.push(b'}');
     Ok(line)
+}
+
+/// Returns true if decoding has merely read JSON as JSON, or text as a string.
+fn shows_bytes(shown: &str, stored: &[u8]) -> bool {
+    compact(shown.as_bytes()) == compact(stored)
+        || string_of(shown).is_some_and(|text| text.as_bytes() == stored)
 }
 
 fn push_decoded(json: &str, line: &mut Vec<u8>) -> serde_json::Result<()> {

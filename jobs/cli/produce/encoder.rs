@@ -1,18 +1,21 @@
 //! Encodes JSON lines with one schema.
 
 use std::path::Path;
-use std::sync::Arc;
+use std::sync::{Arc, Once};
 
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE;
 use broker_avro::framing::{SchemaId, WireFormat};
 use broker_avro::from_json;
 use broker_avro::logical::{Logical, Unit};
 use broker_avro::schema::Kind;
 use broker_client::protocol::ids::TopicName;
-use broker_registry::client::read_bundle_file;
+use broker_registry::client::{Error as RegistryError, read_bundle_file};
 use broker_schema::protobuf::{self, MessageId, WellKnown, indexes};
 use broker_schema::{Language, ParsedSchema};
 use clap::Args;
 use loader_pipeline::job::{RecordFormat, RecordFraming};
+use memchr::memmem;
 
 use crate::cli::formats::{SchemaSource, format_of_file, registry_client, registry_config};
 use crate::cli::{Brokers, warn};
@@ -42,6 +45,7 @@ pub(in crate::cli) struct Encoder {
     prefix: Vec<u8>,
     pub(super) reads_base64: bool,
     pub(super) keeps_nanoseconds: bool,
+    misread_warning: Once,
 }
 
 #[derive(Debug)]
@@ -122,7 +126,7 @@ impl SchemaArguments {
                 let latest = registry
                     .subject_bundle(name, None)
                     .await
-                    .map_err(|error| or_a_file(name, error.into()))?;
+                    .map_err(|error| or_a_file(name, error))?;
                 (latest.bundle, Some(latest.id))
             }
             Some(registry) if framing.uses_registry() => {
@@ -154,14 +158,30 @@ impl SchemaArguments {
     }
 }
 
-/// Explains the failure to find the subject `name`, which may be the mistyped name of a file.
-fn or_a_file(name: &str, failure: Failure) -> Failure {
-    match name.contains(['.', '/']) {
-        true => failure.and_then_try(&format!(
-            "if `{name}` is meant as a file, correct its path, because it does not exist"
-        )),
+/// Explains the failure to get the subject `name`, which may be the mistyped path of a file.
+fn or_a_file(name: &str, error: RegistryError) -> Failure {
+    let may_be_file = matches!(error, RegistryError::Subject { .. }) && name.contains(['.', '/']);
+    let failure = Failure::from(error);
+    match may_be_file {
+        true => failure.and_then_try(&format!("if you meant a file, there is none at `{name}`")),
         false => failure,
     }
+}
+
+/// Returns a UUID or a hexadecimal digest among the strings of `json` that the encoding has read as base64.
+fn misread_text<'a>(json: &'a str, encoded: &[u8]) -> Option<&'a str> {
+    const MIN_DIGITS: usize = 32;
+    let is_hex = |text: &&str| {
+        text.len() >= MIN_DIGITS
+            && text
+                .bytes()
+                .all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f' | b'-'))
+    };
+    let was_decoded = |text: &&str| {
+        let start = URL_SAFE.decode(text.get(..MIN_DIGITS).unwrap_or_default());
+        start.is_ok_and(|bytes| memmem::find(encoded, &bytes).is_some())
+    };
+    json.split('"').filter(is_hex).find(was_decoded)
 }
 
 impl Encoder {
@@ -205,6 +225,7 @@ impl Encoder {
         Ok(Self {
             reads_base64: encoding.reads_base64(),
             keeps_nanoseconds: encoding.keeps_nanoseconds(),
+            misread_warning: Once::new(),
             encoding,
             prefix,
         })
@@ -223,6 +244,16 @@ impl Encoder {
                     .map_err(|error| error.to_string())?;
                 value.extend(json.as_bytes());
             }
+        }
+
+        if self.reads_base64
+            && !self.misread_warning.is_completed()
+            && let Some(text) = misread_text(json, &value)
+        {
+            self.misread_warning.call_once(|| warn(&format!(
+                "\"{text:.40}\" looks like text, but its field has bytes, so it is read as base64 and stored as other bytes; \
+                 encode such text in base64, or select it with `sql --lossless` and without `::text`"
+            )));
         }
         Ok(value)
     }

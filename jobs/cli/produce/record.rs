@@ -1,11 +1,13 @@
 //! Turns one line into a record: its key, its timestamp and its encoding.
 
+use broker_avro::from_json::tagged_bytes;
 use broker_client::ProducerRecord;
 use broker_client::protocol::ids::TopicName;
 use bytes::Bytes;
 use loader_pipeline::decode::json;
 use loader_pipeline::job::RecordFormat;
 use logferry_common::inexact::Inexact;
+use memchr::memmem;
 use serde::de::IgnoredAny;
 use serde_json::{Map, Value};
 
@@ -101,6 +103,7 @@ impl Produce {
 
     fn replayed_record(&self, topic: &TopicName, line: &[u8]) -> Result<ProducerRecord, BadLine> {
         let printed = PrintedRecord::parse(line)?;
+        printed.check_encoding(self.encoder.is_some())?;
         let mut record = printed.record(topic)?;
         if !printed.has_key_as_bytes() {
             self.serialize_key(&mut record)?;
@@ -139,7 +142,14 @@ impl Produce {
             record.key = match field(name)? {
                 Value::Null => None,
                 Value::String(text) => Some(text.clone().into()),
-                other => Some(other.to_string().into()),
+                other => {
+                    let json = other.to_string();
+                    Some(
+                        tagged_bytes(&json)
+                            .unwrap_or_else(|| json.into_bytes())
+                            .into(),
+                    )
+                }
             };
         }
         if let Some(name) = &self.timestamp {
@@ -159,6 +169,10 @@ fn encode(encoder: &Encoder, line: &[u8]) -> Result<Bytes, BadLine> {
         let mentions = |words: &[&str]| words.iter().any(|word| why.contains(word));
         let remedy = if mentions(&["_topic", "_rest"]) {
             "correct the line or the schema; in `sql`, select the schema's fields instead of `*`"
+        } else if mentions(&["bytes", "fixed", "base64"])
+            && memmem::find(line, b"{\"hex\"").is_some()
+        {
+            "add --lossless to `sql` and begin again, because bytes in the earlier lines may have been misread as base64"
         } else if mentions(&["bytes", "fixed", "base64"]) {
             "correct the line or the schema; bytes must be base64, so add --lossless to `sql` if the rows come from it"
         } else {

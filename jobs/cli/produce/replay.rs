@@ -1,6 +1,6 @@
 //! Turns a line of `cat --output json` back into its record.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap, HashSet};
 
 use broker_client::ProducerRecord;
 use broker_client::protocol::ids::TopicName;
@@ -14,10 +14,11 @@ use super::input::{BadLine, json_object};
 use super::time::{Unit, time_ms};
 use crate::cli::formats::JAVA_TYPES;
 use crate::cli::record_json::{
-    RAW_KEY, RAW_VALUE, VALUE_SPACED, from_bytes_object, push_compact, spaced,
+    BASE64_TAG, KEY_DECODED, LONG_INTEGERS, RAW_KEY, RAW_VALUE, VALUE_DECODED, VALUE_SPACED,
+    compact, from_bytes_object, numbers, spaced,
 };
 
-const FIELDS: [&str; 10] = [
+const FIELDS: [&str; 13] = [
     "topic",
     "partition",
     "offset",
@@ -28,6 +29,9 @@ const FIELDS: [&str; 10] = [
     "value",
     VALUE_SPACED,
     RAW_VALUE,
+    KEY_DECODED,
+    VALUE_DECODED,
+    LONG_INTEGERS,
 ];
 const USE_CAT: &str = "give lines as `logferry cat --output json` prints them; for plain JSON objects, use --format json";
 
@@ -74,8 +78,60 @@ impl<'a> PrintedRecord<'a> {
         Ok(record)
     }
 
+    /// Refuses a record that would be sent in another encoding than it had, or be encoded twice.
+    pub(super) fn check_encoding(&self, has_schema: bool) -> Result<(), BadLine> {
+        let is_set = |name| self.field(name) == Some("true");
+
+        if is_set(KEY_DECODED) {
+            return Err(BadLine::new(
+                "has a key that `cat` has decoded, and that cannot be encoded again",
+                format!(
+                    "leave --key-format out of `cat`; to send the key as JSON, delete the field `{KEY_DECODED}`"
+                ),
+            ));
+        }
+        if is_set(VALUE_DECODED) && !has_schema && self.field("value").is_some() {
+            return Err(BadLine::new(
+                "has a value that `cat` has decoded",
+                format!(
+                    "add --schema to encode it again, or run `cat` without decoding; to send it as JSON, delete the field `{VALUE_DECODED}`"
+                ),
+            ));
+        }
+        if has_schema && !is_set(VALUE_DECODED) && self.field("value").is_some_and(is_bytes) {
+            return Err(BadLine::new(
+                "has a value that is still encoded",
+                "leave out --schema, which is only for decoded values",
+            ));
+        }
+        Ok(())
+    }
+
+    /// Refuses a value in which a script has replaced a long integer with the nearest double.
+    fn check_integers(&self, json: &str) -> Result<(), BadLine> {
+        let Some(listed) = self.field(LONG_INTEGERS) else {
+            return Ok(());
+        };
+        let originals: HashSet<String> = serde_json::from_str(listed).unwrap_or_default();
+        let as_double = |number: &str| number.parse().ok().map(f64::to_bits);
+
+        let present = HashSet::from_iter(numbers(json.as_bytes()));
+        let new_numbers = present.difference(&originals);
+        let by_double = HashMap::<_, _>::from_iter(new_numbers.map(|new| (as_double(new), new)));
+        let mut vanished = originals.difference(&present);
+        let rounded = vanished.find_map(|old| Some((old, by_double.get(&as_double(old))?)));
+        let Some((old, new)) = rounded else {
+            return Ok(());
+        };
+        Err(BadLine::new(
+            format!("has {new} where the record had {old}, so a script has rounded it"),
+            format!(
+                "use jq 1.7 or later, or select the records with `sql`; if the change is intended, delete the field `{LONG_INTEGERS}`"
+            ),
+        ))
+    }
+
     pub(super) fn has_key_as_bytes(&self) -> bool {
-        let is_bytes = |json: &str| from_bytes_object(&compact(json.as_bytes())).is_some();
         self.field(RAW_KEY).is_some() || self.field("key").is_some_and(is_bytes)
     }
 
@@ -135,6 +191,7 @@ impl<'a> PrintedRecord<'a> {
         let Some(json) = json else {
             return Ok(None);
         };
+        self.check_integers(json)?;
         let bytes = bytes_of("value", json)?;
         let is_spaced =
             self.field(VALUE_SPACED) == Some("true") && bytes == compact(json.as_bytes());
@@ -183,10 +240,8 @@ impl<'a> PrintedRecord<'a> {
     }
 }
 
-fn compact(json: &[u8]) -> Vec<u8> {
-    let mut compact = Vec::with_capacity(json.len());
-    push_compact(json, &mut compact);
-    compact
+fn is_bytes(json: &str) -> bool {
+    from_bytes_object(&compact(json.as_bytes())).is_some()
 }
 
 /// Returns true if two texts are the same JSON, although a script may have spelled its strings differently.
@@ -208,5 +263,12 @@ fn bytes_of(field: &str, json: &str) -> Result<Bytes, BadLine> {
         return Ok(text.into());
     }
     let json = compact(json.as_bytes());
-    Ok(from_bytes_object(&json).unwrap_or(json).into())
+    match from_bytes_object(&json) {
+        Some(bytes) => Ok(bytes.into()),
+        None if json.starts_with(BASE64_TAG) => Err(BadLine::new(
+            format!("has more than base64 in the `$base64` object of `{field}`"),
+            "a script cannot edit the fields of such bytes; select the fields in `sql`, or use `cat --output json`",
+        )),
+        None => Ok(json.into()),
+    }
 }

@@ -60,10 +60,7 @@ impl Answer {
     #[doc(hidden)]
     #[must_use]
     pub fn rounded_times<'a>(&self, rows: &'a RecordBatch) -> Option<&'a str> {
-        let rounded = self.omissions.rounded_times.lock();
-        let mut columns = rows.schema_ref().fields().iter().zip(rows.columns());
-        let (field, _) = columns.find(|(_, values)| rounded.are_in(values))?;
-        Some(field.name())
+        self.omissions.rounded_times.lock().column_in(rows)
     }
 
     /// The columns of every batch.

@@ -59,7 +59,7 @@ pub(crate) struct Catalog {
     files: BTreeMap<String, PathBuf>,
     max_file_bytes: usize,
     reads_tails: bool,
-    options: TableOptions,
+    pub(crate) options: TableOptions,
     pub(crate) omissions: Arc<Omissions>,
 }
 

@@ -2,7 +2,7 @@
 
 use std::collections::HashSet;
 
-use datafusion::arrow::array::{Array, AsArray as _, make_array};
+use datafusion::arrow::array::{Array, AsArray as _, RecordBatch, make_array};
 use datafusion::arrow::datatypes::{TimestampMicrosecondType, TimestampNanosecondType};
 
 /// The number of times that are remembered one by one.
@@ -28,8 +28,15 @@ impl RoundedTimes {
         self.has_unknown = true;
     }
 
+    /// Returns the first column that has a rounded time.
+    pub(crate) fn column_in<'a>(&self, rows: &'a RecordBatch) -> Option<&'a str> {
+        let mut columns = rows.schema_ref().fields().iter().zip(rows.columns());
+        let (field, _) = columns.find(|(_, values)| self.are_in(values))?;
+        Some(field.name())
+    }
+
     /// Returns true if these values, at any depth, include a rounded time.
-    pub(crate) fn are_in(&self, values: &dyn Array) -> bool {
+    fn are_in(&self, values: &dyn Array) -> bool {
         if self.known.is_empty() && !self.has_unknown {
             return false;
         }

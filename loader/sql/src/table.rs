@@ -269,14 +269,15 @@ impl Table {
     pub(crate) fn for_stream(mut self) -> Self {
         // Avro's schemas state the unit of each time, so none is finer than its column, except in an Iceberg table.
         let format = self.log.as_ref().map(|log| &log.tail.plan().format);
-        let were_rounded = self
-            .archive
-            .as_ref()
-            .is_some_and(|archive| !archive.summary.rounded_times.is_empty());
-        if were_rounded || !matches!(format, Some(ValueFormat::Avro { .. })) {
-            self.fields.expect_finer_times();
-            self.widen();
-        }
+        let is_avro = matches!(format, Some(ValueFormat::Avro { .. }));
+        let was_rounded = |key: &str| {
+            self.archive
+                .as_ref()
+                .is_some_and(|archive| archive.has_rounded_times(key))
+        };
+        self.fields
+            .expect_finer_times(|key| !is_avro || was_rounded(key));
+        self.widen();
         self
     }
 

@@ -596,7 +596,7 @@ fn produce_encodes_cat_decodes_and_init_writes_the_job() {
     );
     assert_has(
         &String::from_utf8_lossy(&mistyped.stderr),
-        "if `t.avcs` is meant as a file",
+        "there is none at `t.avcs`",
     );
     let command = |name: &str| {
         let mut command = logferry();

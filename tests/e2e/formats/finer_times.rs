@@ -88,6 +88,16 @@ fn a_table_rounds_the_times_of_avro_and_of_json_schema() {
 }
 
 #[test]
+fn a_number_of_nanoseconds_is_exact_in_a_lossless_query() {
+    let broker = OurBroker::holding(&[json!({"ts_ns": NANOS})]);
+    let job = initialised(&broker, "t", &[]);
+    job.load().expect(0);
+
+    let rows = json_lines(&mut job.sql(&["--lossless"], "select ts_ns from job"));
+    assert_eq!(rows[0]["ts_ns"], FINE);
+}
+
+#[test]
 fn a_declared_column_rounds_only_if_misfits_go_to_the_rest() {
     for (column_type, time) in [
         ("timestamp_us", FINE),

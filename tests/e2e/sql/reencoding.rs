@@ -193,6 +193,75 @@ fn every_format_for_programs_warns_of_its_inexact_values() {
 }
 
 #[test]
+fn a_replay_is_encoded_exactly_if_cat_has_decoded_it() {
+    let scene = Scene::new("protobuf", PROTOBUF, PROTOBUF_LINES);
+    let cat = |topic: &str, flags: &[&str]| {
+        let mut command = logferry();
+        command.args(["cat", topic, "-ojson", "--brokers", &scene.broker.address]);
+        command.args(flags);
+        printed(command).0
+    };
+    let replay = |mut command: Command| {
+        command.arg("--format=records");
+        command
+    };
+
+    let decoded = cat("source", &[&scene.schema_flag, "--framing=bare"]);
+    fails(
+        replay(scene.produce("as_json", &decoded)),
+        65,
+        &["add --schema"],
+    );
+    printed(replay(scene.encode("again", &decoded)));
+    assert_eq!(scene.stored("again"), scene.stored("source"));
+
+    let encoded = cat("source", &["--from=1"]);
+    fails(
+        replay(scene.encode("twice", &encoded)),
+        65,
+        &["leave out --schema"],
+    );
+}
+
+#[test]
+fn a_field_of_bytes_can_be_the_key() {
+    let scene = Scene::new("protobuf", PROTOBUF, PROTOBUF_LINES);
+    let mut keyed = scene.encode("keyed", &scene.select("key", &["--lossless"]).0);
+    keyed.arg("--key=key");
+    printed(keyed);
+
+    let keys = printed(scene.sql("select _key from keyed", &[])).0;
+    assert_eq!(keys, "{\"_key\":\"abcd\"}\n{\"_key\":{\"hex\":\"ff\"}}\n");
+}
+
+#[test]
+fn a_uuid_that_is_read_as_base64_is_named() {
+    let schema = r#"syntax = "proto3"; message Login { bytes key = 1; string name = 2; }"#;
+    let scene = Scene::new("protobuf", schema, "{}\n");
+    let warning = |field: &str| {
+        let line = format!("{{\"{field}\": \"cfcd2084-95d5-65ef-66e7-dff9f98764da\"}}\n");
+        printed(scene.encode(field, &line)).1
+    };
+
+    assert_has(&warning("key"), "looks like text");
+    assert!(!warning("name").contains("warning"));
+}
+
+#[test]
+fn a_stream_into_a_topic_keeps_nanoseconds_or_warns() {
+    let scene = Scene::new("protobuf", TRIP, TRIP_LINES);
+    let write = |topic: &str, flags: &[&str]| {
+        scene.broker.create_topic(topic, 1, &[]);
+        let flags = [&["--follow", "--once", "--into", topic], flags].concat();
+        let warning = scene.select("began", &flags).1;
+        (String::from_utf8(scene.stored(topic)).unwrap(), warning)
+    };
+
+    assert_has(&write("rounded", &[]).1, "`began` are rounded");
+    assert_has(&write("exact", &["--lossless"]).0, "01.123456789Z");
+}
+
+#[test]
 fn bytes_as_text_can_still_be_sent_as_text() {
     let scene = Scene::new("protobuf", PROTOBUF, PROTOBUF_LINES);
     let lines = printed(scene.sql("select key from source limit 1", &[])).0;

@@ -407,10 +407,13 @@ impl Schema {
             from.end().map(|()| message)
         };
 
-        let message = parse(json).or_else(|error| {
-            let mapped = column_spelling::in_json_mapping(&descriptor, json);
-            mapped.map_or(Err(error), |json| parse(&json))
-        });
+        // Translating is slow, so it comes first only where it is sure to be needed.
+        let translated =
+            || column_spelling::in_json_mapping(&descriptor, json).map(|json| parse(&json));
+        let message = match json.contains("\"$base64\"") {
+            true => translated().unwrap_or_else(|| parse(json)),
+            false => parse(json).or_else(|error| translated().unwrap_or(Err(error))),
+        };
         let bytes = message
             .map_err(|error| error.to_string().replace("line 1 column", "column"))?
             .encode_to_vec();

@@ -20,6 +20,7 @@ use super::checkpoint::{CheckpointStore, START_OVER};
 use super::followed::{FollowedStatement, Step};
 use crate::error::Error;
 use crate::json;
+use crate::observer::Omissions;
 use crate::settings::Destination;
 
 /// The time after which the brokers abort a transaction, and for which a killed instance holds up readers.
@@ -66,6 +67,8 @@ struct Sink<'a> {
     committed_at: Instant,
     /// The time of the first row or late row since then.
     pending_since: Option<Instant>,
+    is_lossless: bool,
+    has_warned_of_rounding: bool,
 }
 
 impl<'a> Sink<'a> {
@@ -123,6 +126,8 @@ impl<'a> Sink<'a> {
             transaction,
             committed_at: Instant::now(),
             pending_since: None,
+            is_lossless: statement.catalog.options.keeps_nanoseconds,
+            has_warned_of_rounding: false,
         })
     }
 
@@ -134,6 +139,7 @@ impl<'a> Sink<'a> {
             match step {
                 Step::Rows(mut batches) => {
                     while let Some(rows) = batches.try_next().await? {
+                        self.warn_of_rounding(&statement.catalog.omissions, &rows);
                         self.write(Some(&self.destination.topic), rows).await?;
                     }
                 }
@@ -152,6 +158,17 @@ impl<'a> Sink<'a> {
             }
         }
         self.commit(statement).await
+    }
+
+    fn warn_of_rounding(&mut self, omissions: &Omissions, rows: &RecordBatch) {
+        if !self.has_warned_of_rounding
+            && let Some(column) = omissions.rounded_times.lock().column_in(rows)
+        {
+            self.has_warned_of_rounding = true;
+            omissions.observer.warn(&format!(
+                "the times in `{column}` are rounded to microseconds; use --lossless to keep their nanoseconds"
+            ));
+        }
     }
 
     /// Sends each row as a JSON object. A column `_key` becomes the record's key instead.
@@ -181,7 +198,7 @@ impl<'a> Sink<'a> {
             );
         }
         let mut values = Vec::with_capacity(rows.num_rows());
-        json::for_each(&StructArray::from(rows), |value| {
+        json::for_each_with(&StructArray::from(rows), self.is_lossless, |value| {
             values.push(Bytes::copy_from_slice(value));
         })?;
         let mut keys = keys.into_iter();

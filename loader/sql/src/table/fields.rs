@@ -363,11 +363,12 @@ impl RecordFields {
         }
     }
 
-    /// Learns of finer times in all columns that the statement names, before any record has shown one.
-    pub(super) fn expect_finer_times(&self) {
-        let columns = self.stored.fields().iter();
-        for column in columns.filter(|column| self.keys.contains_key(column.name())) {
-            self.learn_of_finer_times(column.name(), column.data_type());
+    /// Learns of finer times in the named columns whose fields may have them, before any record has shown one.
+    pub(super) fn expect_finer_times(&self, may_be_finer: impl Fn(&str) -> bool) {
+        for column in self.stored.fields() {
+            if self.keys_of(column).iter().any(|key| may_be_finer(key)) {
+                self.learn_of_finer_times(column.name(), column.data_type());
+            }
         }
     }
 

@@ -6,16 +6,14 @@ use std::sync::Arc;
 
 use datafusion::arrow::array::{
     Array as _, ArrayRef, AsArray as _, LargeStringArray, ListArray, MapArray, StringArray,
-    StructArray, UInt32Array, new_null_array,
+    StructArray, TimestampMicrosecondArray, UInt32Array, new_null_array,
 };
 use datafusion::arrow::buffer::{NullBuffer, OffsetBuffer};
 use datafusion::arrow::compute::kernels::zip::zip;
 use datafusion::arrow::compute::{cast, is_not_null, take};
 use datafusion::arrow::datatypes::DataType::Timestamp;
-use datafusion::arrow::datatypes::TimeUnit::{Microsecond, Nanosecond};
-use datafusion::arrow::datatypes::{
-    DataType, FieldRef, Fields, Int64Type, TimestampMicrosecondType,
-};
+use datafusion::arrow::datatypes::TimeUnit::Nanosecond;
+use datafusion::arrow::datatypes::{DataType, FieldRef, Fields, Int64Type};
 use datafusion::arrow::error::ArrowError;
 use loader_rows::decode::json::{elements, members, string_of};
 use loader_rows::merge::merged_json;
@@ -234,23 +232,42 @@ impl ColumnMerge {
                 .count() as u64;
         }
         let texts = StringArray::from_iter(leftovers.iter().map(|json| text_for(wanted, (*json)?)));
-        let mut merged = match (stored.data_type(), wanted) {
-            (Timestamp(Microsecond, _), Timestamp(Nanosecond, _)) => {
-                fine_times::exact(stored, &texts, wanted)?
-            }
-            (Timestamp(Microsecond, _), Timestamp(Microsecond, _)) => {
-                let times = stored.as_primitive::<TimestampMicrosecondType>().iter();
-                let rounded = times.zip(&texts).filter_map(|(time, text)| text.and(time));
-                self.rounded_times.extend(rounded);
-                cast(stored, wanted)?
-            }
-            _ => cast(stored, wanted)?,
+        let mut merged = match stored.as_primitive_opt() {
+            Some(times) => self.times(times, leftovers, wanted)?,
+            None => cast(stored, wanted)?,
         };
         if texts.null_count() < texts.len() {
             merged = zip(&is_not_null(&merged)?, &merged, &cast(&texts, wanted)?)?;
         }
         self.count_lost(leftovers, |row| merged.is_null(row) || wanted.is_nested());
         Ok(merged)
+    }
+
+    /// Gives the stored times their nanoseconds back if the wanted type holds them, and notes those that stay rounded.
+    fn times(
+        &mut self,
+        stored: &TimestampMicrosecondArray,
+        leftovers: &Leftovers<'_>,
+        wanted: &DataType,
+    ) -> Result<ArrayRef, ArrowError> {
+        let keeps_nanos = matches!(wanted, Timestamp(Nanosecond, _));
+
+        let mut lost = Vec::with_capacity(stored.len());
+        for (time, json) in stored.iter().zip(leftovers) {
+            let nanos = match time.zip(*json) {
+                Some((time, json)) => fine_times::lost_nanos(json, time),
+                None => Some(0),
+            };
+            if nanos.is_none_or(|nanos| nanos != 0 && !keeps_nanos) {
+                self.rounded_times.extend(time);
+            }
+            lost.push(nanos);
+        }
+
+        match keeps_nanos {
+            true => fine_times::exact(stored, &lost, wanted),
+            false => cast(stored, wanted),
+        }
     }
 
     fn count_lost(&mut self, leftovers: &Leftovers<'_>, is_lost: impl Fn(usize) -> bool) {
