@@ -1,11 +1,6 @@
 //! The manual as a test: pages are listed in the README, all that they name exists, and they
 //! name every key.
 
-#![expect(
-    clippy::unwrap_used,
-    reason = "a test fails by panicking, in its helpers too"
-)]
-
 #[path = "manual/keys.rs"]
 mod keys;
 

@@ -26,7 +26,7 @@ jobs:
       matrix:
         part: [1, 2, 3, 4, 5, 6, 7, 8]
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       # The tests mount file systems and create network namespaces, and their services need a parent that reaps them.
       # They keep their files in /dev/shm, which has only 64 MB by default.
       options: --privileged --init --tmpfs /dev/shm:exec,mode=1777,size=10g

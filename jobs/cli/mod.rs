@@ -123,7 +123,6 @@ enum Command {
 }
 
 /// Runs the command named on the command line.
-#[must_use]
 pub fn main() -> ExitCode {
     loader_dataset::failpoint::arm();
     // The whole help takes time to render, so only a command line that may print it is parsed again with it.

@@ -80,8 +80,10 @@ pub(super) fn numbers(json: &[u8]) -> Vec<String> {
 /// Returns the integers in valid JSON that a script may round, because a double does not hold them.
 pub(super) fn long_integers(json: &[u8]) -> Vec<String> {
     // Such a run of digits covers a whole chunk of half its length, and few values have one.
-    let mut chunks = json.chunks_exact(LONG_DIGITS / 2);
-    if !chunks.any(|chunk| chunk.iter().all(u8::is_ascii_digit))
+    let (chunks, _) = json.as_chunks::<{ LONG_DIGITS / 2 }>();
+    if !chunks
+        .iter()
+        .any(|chunk| chunk.iter().all(u8::is_ascii_digit))
         || json
             .split(|byte| !byte.is_ascii_digit())
             .all(|run| run.len() < LONG_DIGITS)

@@ -14,3 +14,6 @@ pub mod shutdown;
 pub mod sql;
 pub mod stderr;
 pub mod telemetry;
+
+// This crate only selects the features of libraries.
+use logferry_features as _;

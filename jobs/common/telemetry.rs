@@ -34,7 +34,7 @@ const OURS: [&str; 11] = [
 ];
 
 /// The client of Hadoop's key server logs its URLs, which hold a token.
-const SILENCED: &str = "hdfs_native::security::kms=off";
+const SILENCED: &str = "hdfs_native::encryption::kms=off";
 
 /// The guard of the logging thread, which ends when the guard is dropped.
 static WRITER: Mutex<Option<WorkerGuard>> = Mutex::new(None);

@@ -110,7 +110,7 @@ impl<'a> Command<'a> {
             return Some(Self::Save { start, file });
         }
 
-        let line = Some(line.trim_end_matches([';', ' ']).trim()).filter(|_| is_blank(text))?;
+        let line = is_blank(text).then(|| line.trim_end_matches([';', ' ']).trim())?;
         Some(match line {
             "exit" | "quit" | "\\q" => Self::Quit,
             "\\d" | "\\dt" => Self::Run("show tables".to_owned()),

@@ -24,7 +24,6 @@ pub(crate) async fn log_range(
 }
 
 /// Reads a whole partition of a target that has Kafka's protocol, for `Target::read_copy`.
-#[must_use]
 pub fn read_log(client: Client, topic: TopicName, partition: i32) -> CopyBatches {
     let options = FetchOptions {
         isolation: IsolationLevel::ReadUncommitted,

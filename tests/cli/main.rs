@@ -1,11 +1,5 @@
 //! Tests of command output. They run the binary as an operator would.
 
-#![expect(
-    clippy::unwrap_used,
-    clippy::indexing_slicing,
-    reason = "a test fails by panicking, in its helpers too"
-)]
-
 mod cat;
 mod cluster;
 mod config;

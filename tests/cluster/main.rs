@@ -19,11 +19,6 @@
 //! | K5 | Idempotent producers cause no duplicates and keep their order. | `proof` |
 //! | K6 | Every partition regains a leader and a full in-sync set without an operator. | `view` |
 
-#![expect(
-    clippy::indexing_slicing,
-    reason = "a test fails by panicking, also in its helpers"
-)]
-
 mod brokers;
 mod campaign;
 mod disk;
@@ -34,7 +29,6 @@ mod proof;
 mod reader;
 mod restore;
 #[path = "../e2e/rng.rs"]
-#[expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 mod rng;
 mod tasks;
 mod transactions;

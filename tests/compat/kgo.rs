@@ -133,7 +133,6 @@ fn long_cluster_kgo() {
     check(&Target::our_cluster());
 }
 
-#[expect(clippy::print_stdout, reason = "the counts are for the document")]
 fn check(target: &Target) {
     let (outcomes, printed) = run(target);
     println!("franz-go pkg/kgo, our broker: {}", count(&outcomes));

@@ -18,13 +18,6 @@
 //! `clients/` holds the programs that run, with their lock files; `programs` fetches, builds and starts them. Tests named
 //! `long_…` are for `tests/long`.
 
-#![expect(
-    clippy::unwrap_used,
-    clippy::panic,
-    clippy::indexing_slicing,
-    reason = "a test fails by panicking, in its helpers too"
-)]
-
 mod brokers;
 mod churn;
 mod expected;

@@ -52,13 +52,13 @@ impl Client {
     pub(crate) const fn version(self) -> (&'static str, &'static str) {
         match self {
             Self::Kcat => ("Debian's, librdkafka 2.0 or newer", ""),
-            Self::ConfluentKafka => ("2.16.1 (librdkafka 2.16)", "confluent-kafka==2.16.1"),
+            Self::ConfluentKafka => ("2.16.2 (librdkafka 2.16)", "confluent-kafka==2.16.2"),
             Self::Java => ("kafka-clients 4.4.0", ""),
-            Self::Franz => ("1.22.3", "franz-go v1.22.3"),
-            Self::Sarama => ("1.61.1", "sarama v1.61.1"),
+            Self::Franz => ("1.22.5", "franz-go v1.22.5"),
+            Self::Sarama => ("1.62.0", "sarama v1.62.0"),
             Self::Kafkajs => ("2.2.4", "\"kafkajs\": \"2.2.4\""),
-            Self::KafkaPython => ("3.0.12", "kafka-python==3.0.12"),
-            Self::Aiokafka => ("0.14.0", "aiokafka==0.14.0"),
+            Self::KafkaPython => ("3.0.13", "kafka-python==3.0.13"),
+            Self::Aiokafka => ("0.15.0", "aiokafka==0.15.0"),
         }
     }
 

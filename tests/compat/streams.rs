@@ -72,7 +72,6 @@ fn campaign(mut target: Target) {
 }
 
 /// Returns the number of aborted records in the output.
-#[expect(clippy::print_stdout, reason = "a long test prints its results")]
 fn check(target: &mut Target, seed: u64, instances: usize, kills: &[Kill]) -> usize {
     let mut run = Run::start(target, seed, instances);
     let topic = run.input();

@@ -43,7 +43,6 @@ fn long_cluster_verifiable() {
     check(Target::our_cluster());
 }
 
-#[expect(clippy::print_stdout, reason = "a long test prints its results")]
 fn check(mut target: Target) {
     let topic = random_topic("verifiable");
     target.create_topic(&topic, 3);

@@ -29,14 +29,6 @@
 //!
 //! Tests named `long_…` are campaigns for `tests/long`.
 
-#![expect(
-    clippy::unwrap_used,
-    clippy::expect_used,
-    clippy::panic,
-    clippy::indexing_slicing,
-    reason = "a test fails by panicking, in its helpers too"
-)]
-
 mod audit;
 mod avro;
 mod broker;

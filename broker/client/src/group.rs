@@ -405,7 +405,7 @@ impl<'a> OffsetRow<'a> {
         Self {
             topic,
             partition,
-            committed: Some(committed).filter(|_| offset >= 0),
+            committed: (offset >= 0).then_some(committed),
             code,
         }
     }

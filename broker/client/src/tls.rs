@@ -14,7 +14,6 @@ use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 use tokio_rustls::rustls::client::Resumption;
-use tokio_rustls::rustls::crypto::ring;
 use tokio_rustls::rustls::pki_types::pem::{self, PemObject};
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use tokio_rustls::rustls::sign::CertifiedKey;
@@ -223,12 +222,13 @@ fn build(config: &TlsConfig) -> Result<ClientConfig> {
         watched: Watched::new(&files(config), read(config)?),
         config: config.clone(),
     });
-    let mut built = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
-        .with_safe_default_protocol_versions()
-        .map_err(|error| invalid("tls", format!("cannot be used: {error}")))?
-        .dangerous()
-        .with_custom_certificate_verifier(Arc::clone(&current) as _)
-        .with_client_cert_resolver(current);
+    let mut built =
+        ClientConfig::builder_with_provider(Arc::new(broker_credentials::crypto_provider()))
+            .with_safe_default_protocol_versions()
+            .map_err(|error| invalid("tls", format!("cannot be used: {error}")))?
+            .dangerous()
+            .with_custom_certificate_verifier(Arc::clone(&current) as _)
+            .with_client_cert_resolver(current);
     // A resumed session would keep the certificates with which it began.
     built.resumption = Resumption::disabled();
     Ok(built)
@@ -348,7 +348,7 @@ fn invalid(field: &'static str, problem: String) -> Error {
 pub fn http_client_builder(tls: Option<&TlsConnector>) -> Result<reqwest::ClientBuilder> {
     let tls = match tls {
         Some(connector) => ClientConfig::clone(connector.config()),
-        None => ClientConfig::builder_with_provider(ring::default_provider().into())
+        None => ClientConfig::builder_with_provider(broker_credentials::crypto_provider().into())
             .with_safe_default_protocol_versions()
             .map_err(|error| invalid("tls", error.to_string()))?
             .with_root_certificates(RootCertStore::empty())

@@ -21,6 +21,7 @@ mod key_file;
 mod oauth;
 mod pkcs12;
 mod properties;
+mod provider;
 mod store;
 mod subject;
 pub mod trust;
@@ -29,6 +30,7 @@ pub use self::client_tables::{ClientTables, referenced_secret};
 pub use self::key_file::{HostCheck, KeyFile, KeyUse};
 pub use self::oauth::OAuthClient;
 pub use self::properties::{Properties, split_reference};
+pub use self::provider::{crypto_provider, install_crypto_provider};
 pub use self::subject::subject_spellings;
 
 /// Its error is a clause that follows the name of the file.

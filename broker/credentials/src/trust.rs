@@ -8,7 +8,7 @@ mod refusal;
 use std::sync::LazyLock;
 
 use tokio_rustls::rustls::client::danger::HandshakeSignatureValid;
-use tokio_rustls::rustls::crypto::{self, CryptoProvider, ring};
+use tokio_rustls::rustls::crypto::{self, CryptoProvider};
 use tokio_rustls::rustls::pki_types::{
     CertificateDer, PrivateKeyDer, ServerName, SignatureVerificationAlgorithm, TrustAnchor,
     UnixTime,
@@ -26,7 +26,7 @@ use self::refusal::shown;
 use crate::certificate::Certificate;
 use crate::key_file::HostCheck;
 
-static PROVIDER: LazyLock<CryptoProvider> = LazyLock::new(ring::default_provider);
+static PROVIDER: LazyLock<CryptoProvider> = LazyLock::new(crate::crypto_provider);
 
 /// The certificates of a trust store.
 #[derive(Debug, Default)]

@@ -52,7 +52,7 @@ impl Session {
     pub(crate) fn end(&mut self, response: &FetchResponse) -> Option<ErrorCode> {
         let sent = self.sent.take();
         if let Err(code) = ErrorCode::from_i16(response.error_code).into_result() {
-            return Some(code).filter(|_| sent.is_none_or(|epoch| epoch == 0));
+            return sent.is_none_or(|epoch| epoch == 0).then_some(code);
         }
         (self.id, self.was_declined) = (response.session_id, response.session_id == 0);
         if let Some(epoch) = sent.filter(|_| !self.was_declined) {

@@ -206,6 +206,9 @@ error_codes! {
     StreamsInvalidTopologyEpoch = 131, Fatal, "STREAMS_INVALID_TOPOLOGY_EPOCH";
     StreamsTopologyFenced = 132, Fatal, "STREAMS_TOPOLOGY_FENCED";
     ShareSessionLimitReached = 133, Retry, "SHARE_SESSION_LIMIT_REACHED";
+    GroupDeletionFailed = 134, Fatal, "GROUP_DELETION_FAILED";
+    StreamsTopologyDescriptionUpdateFailed = 135, Fatal, "STREAMS_TOPOLOGY_DESCRIPTION_UPDATE_FAILED";
+    ControllerIdNotRegistered = 136, Fatal, "CONTROLLER_ID_NOT_REGISTERED";
 }
 
 impl ErrorCode {
@@ -276,7 +279,7 @@ mod tests {
     #[test]
     fn table_is_whole_ordered_and_named_as_kafka_does() {
         let numbers: Vec<i16> = ErrorCode::ALL.iter().map(|code| code.code()).collect();
-        assert_eq!(numbers, (-1..=133).collect::<Vec<_>>());
+        assert_eq!(numbers, (-1..=136).collect::<Vec<_>>());
         for code in ErrorCode::ALL {
             let camel: String = code
                 .name()

@@ -163,7 +163,6 @@ impl RegistryClient {
     ///
     /// # Errors
     /// The directory or the file cannot be read, or the file is not a schema.
-    #[must_use]
     pub fn file(&self, id: SchemaId) -> BoxFuture<'_, Result<Option<SchemaText>, Error>> {
         Box::pin(async move {
             let found = self.bundle_file(id, Language::Avro).await?;
@@ -175,7 +174,6 @@ impl RegistryClient {
     ///
     /// # Errors
     /// Same as [`Self::file`].
-    #[must_use]
     pub fn bundle_file(
         &self,
         id: SchemaId,
@@ -194,7 +192,6 @@ impl RegistryClient {
     ///
     /// # Errors
     /// The registry gave no usable answer until the deadline.
-    #[must_use]
     pub fn fetch<'a>(
         &'a self,
         id: SchemaId,
@@ -210,7 +207,6 @@ impl RegistryClient {
     ///
     /// # Errors
     /// Same as [`Self::fetch`].
-    #[must_use]
     pub fn fetch_bundle<'a>(
         &'a self,
         id: SchemaId,
@@ -308,7 +304,6 @@ impl RegistryClient {
     ///
     /// # Errors
     /// There is no such Avro schema, or the registry gave no usable answer until the deadline.
-    #[must_use]
     pub fn subject<'a>(
         &'a self,
         subject: &'a str,
@@ -336,7 +331,6 @@ impl RegistryClient {
     ///
     /// # Errors
     /// Same as [`Self::subject`].
-    #[must_use]
     pub fn subject_bundle<'a>(
         &'a self,
         subject: &'a str,

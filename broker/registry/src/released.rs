@@ -142,19 +142,16 @@ impl Registry {
     }
 
     /// See [`RegistryClient::file`].
-    #[must_use]
     pub fn file(&self, id: SchemaId) -> BoxFuture<'_, Result<Option<SchemaText>, Error>> {
         Box::pin(async move { self.client().file(id).await })
     }
 
     /// See [`RegistryClient::fetch`].
-    #[must_use]
     pub fn fetch(&self, id: SchemaId) -> BoxFuture<'_, Result<Lookup, Error>> {
         Box::pin(async move { self.client().fetch(id, &[]).await })
     }
 
     /// See [`RegistryClient::subject`].
-    #[must_use]
     pub fn subject<'a>(
         &'a self,
         subject: &'a str,
@@ -164,7 +161,6 @@ impl Registry {
     }
 
     /// See [`RegistryClient::register`].
-    #[must_use]
     pub fn register<'a>(
         &'a self,
         subject: &'a str,

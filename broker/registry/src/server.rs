@@ -154,7 +154,6 @@ impl Server {
     /// # Errors
     /// The topic cannot be read at the start, other than because it is offline. Later trouble with the brokers fails only
     /// single requests.
-    #[must_use]
     pub fn serve(
         self,
         brokers: ClientConfig,

@@ -122,14 +122,12 @@ fn rows_per_hour(loads: &[RecentLoad]) -> Option<u64> {
 
 impl Job {
     /// Judges the job and each of its datasets. Whatever cannot be read is a problem, so it never fails.
-    #[must_use]
     pub fn health(&self, options: HealthOptions) -> BoxFuture<'_, JobHealth> {
         self.health_with(options, BTreeMap::new())
     }
 
     /// Like [`Self::health`], but takes the states that are `known` by their locations.
     #[doc(hidden)]
-    #[must_use]
     pub fn health_with(
         &self,
         options: HealthOptions,

@@ -1,6 +1,8 @@
 //! Numbers, names and foreign text as messages show them.
 
-use std::sync::OnceLock;
+use std::sync::{LazyLock, OnceLock};
+
+use regex::Regex;
 
 /// The job file on this process's command line, quoted for a shell.
 static JOB_FILE: OnceLock<String> = OnceLock::new();
@@ -72,11 +74,16 @@ pub fn printable(text: &str) -> String {
 
 /// Returns true if a terminal shows the character and does nothing else with it.
 pub fn is_visible(c: char) -> bool {
+    static ACCENT: LazyLock<Option<Regex>> =
+        LazyLock::new(|| Regex::new(r"[\p{Grapheme_Extend}--\p{Format}]").ok());
+
     if c.is_ascii() {
         return !c.is_ascii_control();
     }
-    // The standard library has Unicode's tables. It keeps an accent only after another character.
-    String::from_iter([' ', c]).escape_debug().count() == 2
+
+    // The standard library escapes what is invisible, but also accents and the vowel signs of many scripts.
+    let is_accent = |accent: &Regex| accent.is_match(c.encode_utf8(&mut [0; 4]));
+    c.escape_debug().len() == 1 || ACCENT.as_ref().is_some_and(is_accent)
 }
 
 #[cfg(test)]
@@ -123,6 +130,7 @@ mod tests {
             printable("a\n\u{1b}\u{a0}\u{200b}"),
             r"a\n\u{1b}\u{a0}\u{200b}"
         );
+        assert_eq!(printable("\u{200c}\u{202e}"), r"\u{200c}\u{202e}");
         let visible = "\"it's\" C:\\ größe e\u{301} 日本 हिन्दी …";
         assert_eq!(printable(visible), visible);
     }

@@ -201,7 +201,6 @@ impl Tail {
     ///
     /// The stream holds about `buffer_bytes` of fetched batches and as many of rows, and decodes on the thread that
     /// polls it.
-    #[must_use]
     pub fn read(
         self: &Arc<Self>,
         client: Client,

@@ -1,8 +1,8 @@
 //! A store on HDFS, built on the hdfs-native crate.
 //!
-//! This module adds a timeout on every request, classified errors, no implicit creation of parents, Hadoop's
-//! umask and ACLs, and the choice of the active NameNode. A change is retried only if the NameNode did not
-//! accept it (connection refused, standby).
+//! This module adds a timeout on every request, classified errors, no implicit creation of parents, and the
+//! choice of the active NameNode. A change is retried only if the NameNode did not accept it (connection refused,
+//! standby).
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -27,7 +27,6 @@ mod access;
 mod clients;
 pub(crate) mod conf;
 mod errors;
-mod modes;
 mod namenodes;
 mod parity;
 mod quota;
@@ -180,11 +179,9 @@ impl HdfsStore {
     ) -> Result<HdfsWriter> {
         let created = self.namenodes.run(true, |link| async move {
             let create = Box::pin(async {
-                let umask = self.settings.modes.umask(&link.client, file).await?;
                 let create = |len| {
                     let options = self.settings.write_options(len).overwrite(overwrite);
-                    link.writing
-                        .create(file.as_str(), options.permission(0o666 & !umask))
+                    link.writing.create(file.as_str(), options)
                 };
                 match create(len).await {
                     // The cluster's least block, or a cell of the erasure coding policy, is larger.
@@ -309,8 +306,9 @@ impl HdfsStore {
         create_parent: bool,
     ) -> Result<()> {
         self.ask(operation, |client| async move {
-            let mode = 0o777 & !self.settings.modes.umask(&client, directory).await?;
-            client.mkdirs(directory.as_str(), mode, create_parent).await
+            client
+                .mkdirs(directory.as_str(), 0o777, create_parent)
+                .await
         })
         .await
         .map_err(|failure| self.request(operation, directory).error(failure))
@@ -455,9 +453,7 @@ impl Store for HdfsStore {
                 path: directory.clone(),
             });
         }
-        self.mkdirs_as(Operation::Mkdir, directory, false).await?;
-        self.settings.modes.made(directory);
-        Ok(())
+        self.mkdirs_as(Operation::Mkdir, directory, false).await
     }
 
     async fn mkdirs(&self, directory: &StorePath) -> Result<()> {

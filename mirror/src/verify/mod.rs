@@ -7,6 +7,11 @@
 //! corruption. Records that are not copied yet, or are below one side's log start, do not count as
 //! differences.
 
+#![expect(
+    clippy::result_large_err,
+    reason = "the fields of `VerifyError` are public, so they cannot be boxed"
+)]
+
 mod compare;
 mod report;
 

@@ -206,7 +206,6 @@ fn start_producer(site: &Site) -> Process {
     Process::start("producer", &java, &site.path("producer.out")).unwrap()
 }
 
-#[expect(clippy::print_stdout, reason = "a long test prints its results")]
 fn moves_through_kills(more: &str, kills: u32) {
     let site = Site::new(1);
     let disks = ["first", "second"].map(|name| site.path(name));

@@ -158,7 +158,6 @@ impl Year {
     }
 
     /// Waits until the copies have everything that was written up to two seconds after an event, and loads it.
-    #[expect(clippy::print_stderr, reason = "a campaign reports its progress")]
     fn resumes_after(&self, event: &str) {
         let began = Instant::now();
         self.offline.wait_for(|| began.elapsed().as_secs() >= 2);

@@ -47,7 +47,6 @@ fn cost(process: &Process) -> [f64; 2] {
 }
 
 /// Returns the [`cost`] of ten times `count` additions over that of the first `count`.
-#[expect(clippy::print_stdout, reason = "the figures are the result")]
 fn ratios(what: &str, process: &Process, count: usize, add: impl Fn(Range<usize>)) -> [f64; 2] {
     let idle = cost(process);
     let [few, many] = [0..count, count..10 * count].map(|numbers| {

@@ -1,10 +1,5 @@
 //! The commands and pages with which an operator runs a cluster.
 
-#![expect(
-    clippy::indexing_slicing,
-    reason = "a test fails by panicking, in its helpers too"
-)]
-
 mod access;
 mod groups;
 mod growth;

@@ -135,7 +135,6 @@ impl<'a> Group<'a> {
     }
 
     /// Makes a change, and waits until the shares are even, the broker agrees, and all partitions are read again.
-    #[expect(clippy::print_stdout, reason = "a long test prints its results")]
     pub(super) fn step(&mut self, title: &str, change: impl FnOnce(&mut Self)) {
         let before = self.ledger.revoked;
         change(self);
@@ -164,7 +163,6 @@ impl<'a> Group<'a> {
     }
 
     /// Stops the feed, and waits for its last records.
-    #[expect(clippy::print_stdout, reason = "a long test prints its results")]
     pub(super) fn finish(mut self) {
         let sent = self.feed.finish();
         self.wait_for_records(sent);

@@ -48,7 +48,6 @@ fn long_cluster_churn() {
     campaign("three of our brokers", Target::our_cluster);
 }
 
-#[expect(clippy::print_stdout, reason = "a long test prints its results")]
 fn campaign(broker: &str, target: fn() -> Target) {
     let _turn = TURN.lock().unwrap_or_else(PoisonError::into_inner);
     let target = target();

@@ -16,7 +16,7 @@ use crate::harness::{Job, assert_has, now_ms};
 fn confluents_python_client_manages_schemas_and_its_records_load() {
     let world = Governed::start();
     let python =
-        Python::with_packages("python-registry", &["confluent-kafka[avro]==2.16.1"]).unwrap();
+        Python::with_packages("python-registry", &["confluent-kafka[avro]==2.16.2"]).unwrap();
     let program = programs().join("registry_client.py");
     output_of(
         python

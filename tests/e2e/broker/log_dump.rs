@@ -222,7 +222,9 @@ pub(crate) fn sound_dump(output: Output) -> String {
 /// offset 0, and where compaction has removed records.
 fn assert_no_complaint(said: &str) {
     let mut compacted = false;
-    for line in said.lines() {
+    // The JVM itself warns of the native code and the internals that Kafka uses.
+    let is_kafkas = |line: &&str| !line.is_empty() && !line.starts_with("WARNING: ");
+    for line in said.lines().filter(is_kafkas) {
         if let Some(file) = line.strip_prefix("Non-consecutive offsets in ") {
             compacted = file.contains("/compacted-0/");
             continue;

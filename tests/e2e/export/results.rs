@@ -339,7 +339,6 @@ fn calls_of_last_step(site: &Site) -> Vec<String> {
     })
 }
 
-#[expect(clippy::print_stderr, reason = "the long test reports its figure")]
 fn a_step_costs_the_same_after(days: i64, hours_per_load: usize) {
     let mut site = Site::new("");
     let mut calls = Vec::new();

@@ -11,7 +11,6 @@ const KILLS: usize = 50;
 const PATIENCE: Duration = Duration::from_secs(120);
 const TYPES: [&str; 2] = ["'float64'", "'decimal(9,2)'"];
 
-#[expect(clippy::print_stderr, reason = "a campaign reports its figures")]
 fn campaign(kind: &str, seed: u64) {
     let mut rng = Rng(seed);
     let mut shop = Shop::new(kind);

@@ -126,7 +126,7 @@ fn python_program(name: &str) -> Command {
         "confluent-kafka[avro,json,protobuf]==2.16.2",
         "protobuf==7.37.1",
         "grpcio-tools==1.86.1",
-        "pyarrow==26.0.1",
+        "pyarrow==27.0.0",
     ];
     let mut python = Python::with_packages("python-formats", &packages)
         .unwrap()

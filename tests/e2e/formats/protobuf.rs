@@ -25,7 +25,6 @@ pub(super) fn framed_job(world: &Governed, more: &str) -> Job {
     job
 }
 
-#[expect(clippy::print_stdout, reason = "a long test prints its results")]
 fn compare_with_google(seeds: Range<u64>) {
     let (broker, dir) = (OurBroker::start(), TempDir::new().unwrap());
     let mut oracle = python_program("protobuf_oracle.py");

@@ -132,7 +132,7 @@ pub(crate) fn hive_sql(version: Jars, metastore: &Metastore) -> Command {
         hadoop.display(),
         hive.display()
     );
-    let mut java = test_support::java(1024, &class_path);
+    let mut java = test_support::older_java(1024, &class_path);
     let packages = [
         "lang",
         "net",

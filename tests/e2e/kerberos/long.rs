@@ -156,6 +156,14 @@ fn long_kerberos_encryption_zone() {
             .contains("ranges")
     );
 
+    // Without a key server in the client's configuration, the NameNode names one.
+    let mut unnamed = secure.job_of("alice");
+    unnamed.edit(&unnamed.dataset, "hdfs:///zone/unnamed");
+    unnamed.set("SSL_CERT_FILE", text(&kms.certificate()));
+    let conf_dir = hdfs.conf_dir_with(&[(PROVIDER, "")]).unwrap();
+    unnamed.set("HADOOP_CONF_DIR", text(&conf_dir));
+    loads(&unnamed);
+
     secure.broker.add(&events(ROWS, 2 * ROWS, 500));
     let load = asleep_at(job.load_command(&[]), "task.started");
     drop(kms);

@@ -1,7 +1,5 @@
 //! Patterns, new topics, and datasets side by side of which some fail.
 
-#![expect(clippy::print_stdout, reason = "long tests print their figures")]
-
 use std::fs;
 use std::path::Path;
 use std::time::Instant;

@@ -53,7 +53,6 @@ fn load_measured(job: &Job, mut load: Command) -> (Loaded, u64) {
 }
 
 #[track_caller]
-#[expect(clippy::print_stdout, reason = "prints the measurement")]
 fn assert_bounded(job: &Job, rows: u64) {
     let (loaded, peak) = load_measured(job, job.load_command(&[]));
     let loaded = loaded.expect(0);

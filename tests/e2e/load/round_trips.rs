@@ -1,5 +1,4 @@
 //! Counts requests, and their longest chain, in a proxy that delays each of them. `--nocapture` shows the counts.
-#![expect(clippy::print_stdout, reason = "the page of figures quotes the counts")]
 
 use std::fs;
 use std::ops::Range;

@@ -161,7 +161,7 @@ fn long_airflow() {
         .replace("poke_interval=60", "poke_interval=1");
     fs::create_dir(home.join("dags")).unwrap();
     fs::write(home.join("dags/clicks.py"), dag).unwrap();
-    let python = test_support::Python::with_packages("python-airflow", &["apache-airflow==3.3.2"])
+    let python = test_support::Python::with_packages("python-airflow", &["apache-airflow==3.4.1"])
         .unwrap()
         .command();
     let airflow = |line: &str| {

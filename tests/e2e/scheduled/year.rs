@@ -420,13 +420,13 @@ fn each_incident_passes_without_a_person() {
 
 #[test]
 #[ignore = "All flights are loaded in 520 runs on HDFS, with an incident in every seventh. Whenever the checks pass, \
-            DuckDB must find every flight once. Run: tests/long year"]
+            DuckDB must find every flight once. It may take up to 60 minutes. Run: tests/long year"]
 fn long_year_plain() {
     live(&start_hdfs(), &json_lines(), (520, 7), false);
 }
 
 #[test]
-#[ignore = "takes minutes: tests/long year"]
+#[ignore = "takes up to 60 minutes: tests/long year"]
 fn long_year_table() {
     live(&start_hdfs(), &json_lines(), (520, 7), true);
 }

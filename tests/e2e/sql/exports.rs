@@ -52,7 +52,7 @@ fn the_guide_brings_all_values_and_typed_times_into_duckdb_polars_and_pandas() {
             "duckdb==2.0.1",
             "pandas==3.1.2",
             "polars==2.2.0",
-            "pyarrow==26.0.1",
+            "pyarrow==27.0.0",
         ],
     )
     .unwrap();

@@ -38,7 +38,6 @@ fn long_sql_flights() {
 }
 
 /// Loads every `step`-th flight up to random places, and leaves the rest in the tail. Odd seeds load into HDFS.
-#[expect(clippy::print_stdout, reason = "a long test prints its results")]
 fn compare(brokers: &str, seed: u64, step: usize) {
     let topic = random_topic("flights");
     create_topic(brokers, &topic, 3, &[]);

@@ -36,7 +36,6 @@ fn long_sql_generated() {
 }
 
 /// Every fourth seed loads a table, and every fourth writes Avro files.
-#[expect(clippy::print_stdout, reason = "a long test prints its results")]
 /// Asks every `nth` question.
 fn compare(seed: u64, nth: usize) {
     let script = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/e2e/sql/generated.py");

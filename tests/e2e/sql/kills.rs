@@ -163,7 +163,6 @@ impl<'a> Topics<'a> {
     }
 }
 
-#[expect(clippy::print_stdout, reason = "a long test prints its results")]
 fn check_kills(brokers: &str, seed: u64, kills: u64) {
     for (number, case) in CASES.iter().enumerate() {
         let (topics, mut rng) = (Topics::new(brokers), Rng(seed));
@@ -262,7 +261,6 @@ fn kill_instances(
 }
 
 /// Counts a mirror's copy by the second. The same statement with `--idle clock` shows that the outage is long enough.
-#[expect(clippy::print_stdout, reason = "a long test prints its results")]
 fn check_outage(target: &str, outage: Duration) {
     let (source, copies) = (OurBroker::start(), Topics::new(target));
     let originals = Topics {

@@ -25,7 +25,6 @@ fn long_sql_live() {
 }
 
 /// Queries until the dataset has been changed `changes` times. Odd seeds load into HDFS.
-#[expect(clippy::print_stdout, reason = "a long test prints its results")]
 fn check(seed: u64, changes: u64) {
     let broker = OurBroker::start();
     broker.create_topic("t", 3, &[]);

@@ -63,7 +63,6 @@ impl<'a> Comparison<'a> {
     }
 
     /// Asserts that none of `count` expressions differs, and that at most `percent` of them are refused.
-    #[expect(clippy::print_stdout, reason = "a long test prints its results")]
     pub(super) fn conclude(&self, seed: u64, count: usize, percent: usize) {
         let Self {
             refused,

@@ -196,7 +196,6 @@ fn a_rename_to_a_namenode_that_hangs_is_checked_on_its_successor(cluster: &mut C
 }
 
 /// Prints the seconds of new processes, with `hdfs dfs -ls` through Java's hedging client beside them.
-#[expect(clippy::print_stdout, reason = "the figures are the result")]
 fn print_times(cluster: &Cluster, case: &str, conf_dir: &Path) {
     let [load, status, verify] = load_status_verify(&cluster.job(conf_dir));
     let hedging = "org.apache.hadoop.hdfs.server.namenode.ha.RequestHedgingProxyProvider";

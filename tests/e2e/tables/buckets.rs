@@ -376,7 +376,6 @@ fn a_task_elsewhere_gets_the_endpoint_but_no_secret() {
 }
 
 /// Counts the requests of a load after so many runs, of which all but a few are copies of one manifest.
-#[expect(clippy::print_stdout, reason = "a long test prints its results")]
 fn a_small_load_makes_at_most_100_requests(runs: u64) {
     use loader_dataset::{envelope, layout::RunNumber, manifest::Manifest};
     let server = minio();

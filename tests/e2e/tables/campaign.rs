@@ -231,7 +231,6 @@ impl Campaign<'_> {
 }
 
 /// `fixture` takes a word for a table, and returns the table with its name in Spark.
-#[expect(clippy::print_stdout, reason = "a long test prints its results")]
 fn run(catalog: &[String], bucket: Option<&S3Server>, fixture: impl Fn(&str) -> (Fixture, String)) {
     let mut spark = (!catalog.is_empty()).then(|| LineClient::spark(catalog));
     for seed in seeds(0..2) {

@@ -10,7 +10,7 @@ use test_support::{Python, jars};
 const PROGRAMS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/e2e/tables/programs");
 pub(crate) const READERS: [&str; 3] = [
     "pyiceberg[hive,pyiceberg-core]==0.12.0",
-    "pyarrow==26.0.1",
+    "pyarrow==27.0.0",
     "duckdb==2.0.1",
 ];
 

@@ -38,7 +38,6 @@ fn opened(table: &Fixture, runs: u64, work: impl FnOnce()) -> usize {
 }
 
 /// Each run has its own hour, so that its file stays in it.
-#[expect(clippy::print_stdout, reason = "the page of figures quotes the counts")]
 fn compare_costs(few: u64, many: u64) {
     let table = Fixture::new(
         "[grouping]\nevent_time = ['ts']\nmax_past = '36500d'\n[limits]\nmax_offsets_per_partition = 1\n[iceberg]\n",
@@ -72,7 +71,8 @@ fn a_query_and_a_maintenance_open_only_the_new_runs() {
 }
 
 #[test]
-#[ignore = "A query and a maintenance open as few of 10,000 runs as of 100. Run: tests/long table_history"]
+#[ignore = "A query and a maintenance open as few of 10,000 runs as of 100. It may take up to 60 minutes. \
+            Run: tests/long table_history"]
 fn long_table_history() {
     compare_costs(100, 10_000);
 }

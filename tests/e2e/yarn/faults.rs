@@ -1,7 +1,5 @@
 //! Kills every part of a load on YARN in turn.
 
-#![expect(clippy::print_stdout, reason = "long tests print their figures")]
-
 use std::process::Child;
 use std::time::Instant;
 

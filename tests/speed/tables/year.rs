@@ -24,7 +24,7 @@ const QUERY: &str = concat!(
 );
 const PACKAGES: &[&str] = &[
     "pyiceberg[hive,pyiceberg-core]==0.12.0",
-    "pyarrow==26.0.1",
+    "pyarrow==27.0.0",
     "duckdb==2.0.1",
 ];
 const ICEBERG: &str = "[iceberg]

@@ -15,11 +15,11 @@ use crate::cache;
 use crate::process::tail;
 
 /// The version that the clients' `go.mod` files require.
-const MINIMUM: (u32, u32) = (1, 26);
+const MINIMUM: (u32, u32) = (1, 27);
 
 /// The [`MINIMUM`] toolchain as a module, verified by Go's checksum database. Debian's Go may predate
 /// automatic toolchain selection (Go 1.21), so it is fetched like any other module.
-const TOOLCHAIN: &str = "golang.org/toolchain@v0.0.1-go1.26.0";
+const TOOLCHAIN: &str = "golang.org/toolchain@v0.0.1-go1.27.5";
 
 /// Builds packages of the module in `module` into one folder of the cache, `name`: each package's program under its
 /// last path element, each test binary under `NAME.test`. Modules go to Go's own cache; versions come from

@@ -12,7 +12,7 @@ use anyhow::{Context, Result, bail, ensure};
 use serde_json::{Value, json};
 
 use self::secure::Security;
-use crate::java::{Answer, Helper, compile, java};
+use crate::java::{Answer, Helper, compile, older_java};
 use crate::missing;
 use crate::process::{Process, Scratch, pause_for, tail};
 use crate::service::{LazyHelper, read_note, write_note};
@@ -255,7 +255,7 @@ impl Hdfs {
     }
 
     fn java(&self, heap_mb: u32, class_path: &str) -> Command {
-        let mut command = java(heap_mb, class_path);
+        let mut command = older_java(heap_mb, class_path);
         command.args(self.security.iter().flat_map(Security::options));
         command
     }

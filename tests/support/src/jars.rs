@@ -11,7 +11,7 @@ use crate::process::tail;
 
 /// Pinned, because without a version Maven asks for the newest plug-in.
 const COPY_DEPENDENCIES: &str =
-    "org.apache.maven.plugins:maven-dependency-plugin:3.6.1:copy-dependencies";
+    "org.apache.maven.plugins:maven-dependency-plugin:3.11.0:copy-dependencies";
 
 /// The number of fetch attempts. Registries occasionally drop connections.
 const ATTEMPTS: u32 = 3;
@@ -105,7 +105,7 @@ pub const ZOOKEEPER: Jars = Jars {
     artifacts: &[
         "org.apache.zookeeper:zookeeper:$",
         "io.dropwizard.metrics:metrics-core:4.1.12.1",
-        "org.xerial.snappy:snappy-java:1.1.10.5",
+        "org.xerial.snappy:snappy-java:1.1.10.13",
         "ch.qos.logback:logback-classic:1.3.15",
     ],
 };
@@ -162,13 +162,13 @@ pub const ICEBERG_REST: Jars = Jars {
         "org.apache.iceberg:iceberg-aws-bundle:$",
         "org.apache.iceberg:iceberg-core:$:tests",
         "org.apache.iceberg:iceberg-api:$:tests",
-        "org.eclipse.jetty.ee10:jetty-ee10-servlet:12.1.12",
-        "org.eclipse.jetty.compression:jetty-compression-server:12.1.12",
-        "org.eclipse.jetty.compression:jetty-compression-gzip:12.1.12",
-        "org.xerial:sqlite-jdbc:3.53.4.0",
-        "org.slf4j:slf4j-simple:2.0.17",
-        "org.apache.hadoop:hadoop-client-api:3.4.2",
-        "org.apache.hadoop:hadoop-client-runtime:3.4.2",
+        "org.eclipse.jetty.ee10:jetty-ee10-servlet:12.1.16",
+        "org.eclipse.jetty.compression:jetty-compression-server:12.1.16",
+        "org.eclipse.jetty.compression:jetty-compression-gzip:12.1.16",
+        "org.xerial:sqlite-jdbc:3.55.0.0",
+        "org.slf4j:slf4j-simple:2.0.20",
+        "org.apache.hadoop:hadoop-client-api:3.5.0",
+        "org.apache.hadoop:hadoop-client-runtime:3.5.0",
     ],
 };
 
@@ -201,8 +201,8 @@ pub const ICEBERG_CONNECT: Jars = Jars {
         "org.apache.iceberg:iceberg-aws:$",
         "org.apache.iceberg:iceberg-aws-bundle:$",
         "org.slf4j:slf4j-simple:1.7.36",
-        "org.apache.hadoop:hadoop-client-api:3.4.2",
-        "org.apache.hadoop:hadoop-client-runtime:3.4.2",
+        "org.apache.hadoop:hadoop-client-api:3.5.0",
+        "org.apache.hadoop:hadoop-client-runtime:3.5.0",
     ],
 };
 
@@ -231,8 +231,8 @@ pub const AVRO: Jars = Jars {
     version: "1.12.2",
     artifacts: &[
         "org.apache.avro:avro:$",
-        "org.xerial.snappy:snappy-java:1.1.10.7",
-        "com.github.luben:zstd-jni:1.5.6-10",
+        "org.xerial.snappy:snappy-java:1.1.10.13",
+        "com.github.luben:zstd-jni:1.6.0-3",
     ],
 };
 
@@ -240,7 +240,7 @@ pub const AVRO: Jars = Jars {
 /// repository lacks Confluent's own artifacts.
 pub const CONFLUENT_CLIENT: Jars = Jars {
     name: "flink-confluent",
-    version: "2.1.0",
+    version: "2.3.0",
     artifacts: &[
         "org.apache.flink:flink-sql-avro-confluent-registry:$",
         "org.apache.flink:flink-core:$",

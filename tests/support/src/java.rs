@@ -35,7 +35,22 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(90);
 /// `java` with the options all our JVMs share, at most `heap_mb` of heap, and these folders of jars (or of
 /// class files and configuration) as class path.
 pub fn java(heap_mb: u32, class_path: &str) -> Command {
-    let mut command = Command::new(program("java"));
+    jvm(&program("java"), heap_mb, class_path)
+}
+
+/// Like [`java`], for Hadoop, Hive and other servers whose tested releases do not run on Java 25.
+pub fn older_java(heap_mb: u32, class_path: &str) -> Command {
+    let program = older_jdk().map_or_else(|| program("java"), |home| home.join("bin/java"));
+    jvm(&program, heap_mb, class_path)
+}
+
+/// Returns Debian's default JDK, which is Java 17 or 21, if it is installed.
+pub(crate) fn older_jdk() -> Option<&'static Path> {
+    Some(Path::new("/usr/lib/jvm/default-java")).filter(|home| home.is_dir())
+}
+
+fn jvm(program: &Path, heap_mb: u32, class_path: &str) -> Command {
+    let mut command = Command::new(program);
     command
         .args(QUICK_START)
         .args(ISOLATION)
@@ -68,8 +83,9 @@ pub fn compile(name: &str, sources: &[(&str, &str)], jars: &Path) -> Result<Path
     let key = format!("{:016x}", hasher.finish());
     cache::once(&format!("java-{name}-{key}"), &key, |folder| {
         let mut javac = javac();
+        // The classes must also run with `older_java`.
         javac
-            .args(["-nowarn", "-cp"])
+            .args(["--release", "17", "-nowarn", "-cp"])
             .arg(format!("{}/*", jars.display()))
             .arg("-d")
             .arg(folder);

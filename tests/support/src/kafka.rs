@@ -13,7 +13,7 @@ use anyhow::{Context, Result, bail, ensure};
 use serde_json::json;
 
 use self::properties::{Controllers, properties};
-use crate::java::{Answer, Helper, compile, java};
+use crate::java::{Answer, Helper, compile, java, older_java};
 use crate::missing;
 use crate::process::{Process, Scratch, tail};
 use crate::service::{LazyHelper, read_note, write_note};
@@ -265,9 +265,17 @@ impl Kafka {
         Ok(())
     }
 
+    /// The releases that need ZooKeeper predate Java 25.
+    fn java(&self, heap_mb: u32, class_path: &str) -> Command {
+        match self.zookeeper {
+            Some(_) => older_java(heap_mb, class_path),
+            None => java(heap_mb, class_path),
+        }
+    }
+
     /// Starts one node's JVM; it is not ready yet.
     fn launch(&mut self, index: usize) -> Result<()> {
-        let mut command = java(self.heap_mb, &format!("{}/*", self.jars.display()));
+        let mut command = self.java(self.heap_mb, &format!("{}/*", self.jars.display()));
         let node = self.nodes.get_mut(index).context("no such node")?;
         command
             .args(&self.jvm)
@@ -314,7 +322,7 @@ impl Kafka {
 
     /// `java` with Kafka's class path and a tool's class, for a caller that adds arguments and pipes.
     pub fn tool_command(&self, class: &str) -> Command {
-        let mut command = java(256, &format!("{}/*", self.jars.display()));
+        let mut command = self.java(256, &format!("{}/*", self.jars.display()));
         command
             .arg(format!(
                 "-Dlog4j2.configurationFile={}/log4j2.properties",
@@ -528,7 +536,7 @@ impl Kafka {
         };
         let classes = compile("kafka-helper", &sources, &jars)?;
         let class_path = format!("{}:{}/*", classes.display(), jars.display());
-        let mut command = java(256, &class_path);
+        let mut command = self.java(256, &class_path);
         command
             .arg(format!(
                 "-Dlog4j2.configurationFile={}/log4j2.properties",

@@ -10,7 +10,7 @@ use anyhow::{Context, Result, ensure};
 use crate::hdfs::{LOG4J, configuration, owned};
 use crate::missing;
 use crate::process::{Process, Scratch};
-use crate::{Kdc, jars, java, net};
+use crate::{Kdc, jars, net, older_java};
 
 const PASSWORD: &str = "changeit";
 
@@ -73,7 +73,7 @@ impl Kms {
             ],
         )?;
         fs::write(folder.join("log4j.properties"), LOG4J)?;
-        let mut command = java(256, &format!("{}:{}/*", folder.display(), jars.display()));
+        let mut command = older_java(256, &format!("{}:{}/*", folder.display(), jars.display()));
         command
             .args(["--add-opens", "java.base/java.lang=ALL-UNNAMED"])
             .arg(format!(

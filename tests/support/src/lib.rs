@@ -59,7 +59,9 @@ pub use delay_proxy::{DelayProxy, RequestCounts};
 pub use go::{go_build, go_package_folder};
 pub use hdfs::{Hdfs, HdfsNode, HdfsOptions, HdfsStatus};
 pub use http_proxy::{HttpProxy, HttpRequest};
-pub use java::{Answer, compile as compile_java, compile_strictly as compile_java_strictly, java};
+pub use java::{
+    Answer, compile as compile_java, compile_strictly as compile_java_strictly, java, older_java,
+};
 pub use kafka::{Endpoint, Kafka, KafkaOptions, TestRecords, TransactionEnd};
 pub use kdc::Kdc;
 pub use kms::Kms;
@@ -133,9 +135,12 @@ pub fn rest_catalog() -> &'static RestCatalog {
 fn shared<T>(cell: &'static OnceLock<Result<T>>, start: impl FnOnce() -> Result<T>) -> &'static T {
     match cell.get_or_init(start) {
         Ok(service) => service,
-        #[expect(
-            clippy::panic,
-            reason = "a test without its service must fail, with the cause"
+        #[cfg_attr(
+            not(test),
+            expect(
+                clippy::panic,
+                reason = "a test without its service must fail, with the cause"
+            )
         )]
         Err(error) => panic!("no service for this test: {error:#}"),
     }
@@ -146,7 +151,10 @@ fn shared<T>(cell: &'static OnceLock<Result<T>>, start: impl FnOnce() -> Result<
 ///
 /// # Panics
 /// If the page cannot be read.
-#[expect(clippy::panic, reason = "a test without its page must fail")]
+#[cfg_attr(
+    not(test),
+    expect(clippy::panic, reason = "a test without its page must fail")
+)]
 pub fn page(path: &str) -> &'static str {
     let file = format!("{}/../../{path}", env!("CARGO_MANIFEST_DIR"));
     let text = std::fs::read_to_string(file);

@@ -9,7 +9,7 @@ use anyhow::{Context, Result, ensure};
 
 use crate::hdfs::{configuration, owned};
 use crate::jars;
-use crate::java::{Helper, compile, java};
+use crate::java::{Helper, compile, older_java};
 use crate::process::{Process, Scratch};
 use crate::service::LazyHelper;
 use crate::{Kdc, S3Server, net};
@@ -129,7 +129,7 @@ impl Metastore {
     /// If it does not within three minutes.
     pub fn restart(&mut self) -> Result<()> {
         self.stop();
-        let mut command = java(384, &self.class_path);
+        let mut command = older_java(384, &self.class_path);
         command.args(&self.options).current_dir(self.scratch.path());
         command.env("AWS_EC2_METADATA_DISABLED", "true");
         command.args([
@@ -181,7 +181,7 @@ impl Metastore {
             ];
             let jars = jars::METASTORE_4.fetch()?;
             let classes = compile("metastore-helper", &sources, &jars)?;
-            let mut command = java(
+            let mut command = older_java(
                 128,
                 &format!(
                     "{}:{}/*:{}/*",
@@ -232,7 +232,7 @@ fn create_lock_tables(class_path: &str, options: &[String], folder: &Path) -> Re
     let classes = tempfile::tempdir()?;
     let source = classes.path().join("LockTables.java");
     fs::write(&source, include_str!("../java/LockTables.java"))?;
-    let output = java(256, class_path)
+    let output = older_java(256, class_path)
         .args(options)
         .arg(source)
         .current_dir(folder)

@@ -7,7 +7,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail};
 
 use crate::hdfs::{LOG4J, configuration, owned};
-use crate::java::java;
+use crate::java::older_java;
 use crate::postgres::output_of;
 use crate::process::{Process, Scratch, tail};
 use crate::{Hdfs, jars, net, wait_until};
@@ -83,7 +83,7 @@ impl Router {
         fs::write(folder.join("log4j.properties"), LOG4J)?;
 
         let class_path = format!("{}:{}/*", folder.display(), jars::ROUTER.fetch()?.display());
-        let mut command = java(384, &class_path);
+        let mut command = older_java(384, &class_path);
         command.arg(format!("{PACKAGE}.router.DFSRouter"));
         let process = Process::start("router", &command, &folder.join("router.log"))?;
         scratch.used_by(&process)?;
@@ -123,7 +123,7 @@ impl Router {
     }
 
     fn tool(&self, class: &str, arguments: &[&str]) -> Result<()> {
-        let mut command = java(256, &self.class_path);
+        let mut command = older_java(256, &self.class_path);
         output_of(command.arg(class).args(arguments).stdin(Stdio::null())).map(drop)
     }
 }

@@ -7,7 +7,7 @@ use std::process::Stdio;
 use anyhow::{Result, ensure};
 
 use crate::jars;
-use crate::java::{compile, java};
+use crate::java::{compile, older_java};
 
 /// Returns keys and values by directory, and Hadoop's table of old and new keys under `deprecated`. A directory that
 /// Hadoop refuses has the one key `refused`. Variables named `…_OPTS` become options of the JVM, as in Hadoop's scripts.
@@ -24,7 +24,7 @@ pub fn read_hadoop_sites(
     let options = environment
         .iter()
         .filter(|(name, _)| name.ends_with("_OPTS"));
-    let output = java(128, &format!("{}:{}/*", classes.display(), jars.display()))
+    let output = older_java(128, &format!("{}:{}/*", classes.display(), jars.display()))
         .args(options.flat_map(|(_, options)| options.split_whitespace()))
         .arg("ReadSite")
         .args(directories)

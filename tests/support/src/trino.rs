@@ -10,7 +10,7 @@ use anyhow::{Context, Result, bail};
 use serde_json::Value;
 
 use crate::Missing;
-use crate::java::java;
+use crate::java::older_java;
 use crate::postgres::output_of;
 use crate::process::{Process, Scratch};
 use crate::{Metastore, S3Server, cache, net};
@@ -73,7 +73,7 @@ impl Trino {
             scratch.path().join("etc/config.properties"),
             format!("{NODE}http-server.http.port={port}\ndiscovery.uri={url}\n"),
         )?;
-        let mut command = java(1500, &format!("{}/lib/*", home.display()));
+        let mut command = older_java(1500, &format!("{}/lib/*", home.display()));
         command.current_dir(scratch.path()).envs(server.variables());
         command.args([
             "-XX:ReservedCodeCacheSize=200m",

@@ -11,7 +11,7 @@ use rustix::process::Signal;
 use serde_json::Value;
 
 use crate::hdfs::{LOG4J, configuration, owned};
-use crate::java::java;
+use crate::java::{older_java, older_jdk};
 use crate::process::{Process, Scratch, send};
 use crate::{Hdfs, Kdc, jars, net};
 
@@ -199,7 +199,7 @@ impl Yarn {
     }
 
     fn java(&self, class: &str) -> Command {
-        let mut command = java(384, &self.class_path);
+        let mut command = older_java(384, &self.class_path);
         command.args(&self.kerberos).args([OPENS, class]);
         command
             .env("HADOOP_CONF_DIR", self.conf_dir())
@@ -211,7 +211,7 @@ impl Yarn {
     }
 
     fn write_mapred(&self) -> Result<()> {
-        let mut command = java(256, &self.class_path);
+        let mut command = older_java(256, &self.class_path);
         command.args(&self.kerberos);
         let words = [command.get_program()]
             .into_iter()
@@ -369,8 +369,11 @@ impl Drop for Yarn {
     }
 }
 
-/// Returns the JDK of the `java` on the `PATH`, unless `JAVA_HOME` is set. Containers need the variable.
+/// Returns the JDK of [`older_java`], unless `JAVA_HOME` names it already. Containers need the variable.
 fn java_home() -> Option<PathBuf> {
+    if let Some(home) = older_jdk() {
+        return Some(home.to_owned());
+    }
     let path = std::env::var_os("PATH").filter(|_| std::env::var_os("JAVA_HOME").is_none())?;
     let java =
         std::env::split_paths(&path).find_map(|folder| folder.join("java").canonicalize().ok())?;

@@ -1,10 +1,5 @@
 //! Tests of the scripts `tests/long` and `tests/area`. The module `fixtures` gives the first some made-up long tests to run.
 
-#![expect(
-    clippy::unwrap_used,
-    reason = "a test fails by panicking, in its helpers too"
-)]
-
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};

@@ -312,7 +312,7 @@ fn python_has_the_readers_and_all_flights() {
         import pyarrow; print(pyarrow.__version__)";
     let flights = python().flights_csv();
     let printed = python().run(program, &[flights.to_str().unwrap()]).unwrap();
-    assert_eq!(printed, "[(336776, 105)]\n26.0.1\n");
+    assert_eq!(printed, "[(336776, 105)]\n27.0.0\n");
 }
 
 #[test]

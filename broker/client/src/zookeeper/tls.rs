@@ -16,7 +16,6 @@ use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
-use tokio_rustls::rustls::crypto::ring;
 use tokio_rustls::rustls::pki_types::ServerName;
 use tokio_rustls::rustls::{ClientConfig, RootCertStore};
 use tracing::warn;
@@ -123,8 +122,8 @@ impl TlsMaterial {
             }
         }
         // The library takes the process's provider, and its features compile in a second one, so that rustls would
-        // panic instead of choosing. The call fails if the provider is set already.
-        drop(ring::default_provider().install_default());
+        // panic instead of choosing.
+        broker_credentials::install_crypto_provider();
         let (connector, config) = (config.connector().await.map_err(unusable)?, config.clone());
         let options = tokio::task::spawn_blocking(move || options(&config)).await;
         let options = options.map_err(|error| refused(&error))??;
@@ -229,11 +228,12 @@ async fn probe_with_tls(server: &str, connector: &TlsConnector) -> Option<TlsErr
 
 async fn probe_without_tls(server: &str) -> Option<TlsError> {
     status(dial(server).await.ok()?).await.err()?;
-    let distrustful = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
-        .with_safe_default_protocol_versions()
-        .ok()?
-        .with_root_certificates(RootCertStore::empty())
-        .with_no_client_auth();
+    let distrustful =
+        ClientConfig::builder_with_provider(Arc::new(broker_credentials::crypto_provider()))
+            .with_safe_default_protocol_versions()
+            .ok()?
+            .with_root_certificates(RootCertStore::empty())
+            .with_no_client_auth();
     let error = secure_status(server, &Arc::new(distrustful).into())
         .await
         .err()?;

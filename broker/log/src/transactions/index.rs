@@ -171,8 +171,11 @@ impl TransactionIndex {
             .pread(&mut bytes, from * ENTRY as u64)
             .map_err(|source| self.io("read", source))?;
         // The read is short if the file was truncated concurrently.
-        let whole = bytes.get(..read).unwrap_or_default().chunks_exact(ENTRY);
-        Ok(whole.map(AbortedTransaction::decode).collect())
+        let (whole, _) = bytes.get(..read).unwrap_or_default().as_chunks::<ENTRY>();
+        Ok(whole
+            .iter()
+            .map(|entry| AbortedTransaction::decode(entry))
+            .collect())
     }
 
     fn get(&self, file: &dyn DiskFile, at: u64) -> Result<AbortedTransaction> {

@@ -130,12 +130,6 @@ fn versions<O: Message>() -> std::ops::RangeInclusive<i16> {
     O::MIN_VERSION..=O::MAX_VERSION
 }
 
-/// Leaves out `WriteTxnMarkers` 2, which the reference crate lacks. Kafka's Java client sends it in `tests/long tools`.
-fn compared_versions<O: Message>() -> impl Iterator<Item = i16> {
-    versions::<O>()
-        .filter(|version| (O::API_KEY, *version) != (messages::ApiKey::WriteTxnMarkers.code(), 2))
-}
-
 fn sample<O: Ours>(shape: Shape, seed: u64, version: i16) -> O {
     O::sample(
         &mut Sampler::new(shape, seed),
@@ -174,6 +168,12 @@ const NEWER_FIELDS: &[(&str, &str)] = &[
     ("OffsetFetchResponseTopics", "topic_id"),
     ("OffsetCommitRequestTopic", "topic_id"),
     ("OffsetCommitResponseTopic", "topic_id"),
+    ("TxnOffsetCommitRequestTopic", "topic_id"),
+    ("TxnOffsetCommitResponseTopic", "topic_id"),
+    ("ApiVersionsRequest", "cluster_id"),
+    ("ApiVersionsRequest", "node_id"),
+    ("DeletableGroupResult", "error_message"),
+    ("DescribeLogDirsResult", "is_cordoned"),
 ];
 
 /// Strips unknown tagged fields and newer fields from the reference crate's `Debug` output.
@@ -206,7 +206,11 @@ fn without_extras(debug: &str) -> String {
         } else if text.starts_with('}') {
             structs.pop();
         }
-        out.push_str(line);
+        // Kafka 4.4 has renamed this field, whose name is public here.
+        match structs.last() {
+            Some(&"TxnOffsetCommitRequest") => out.push_str(&line.replace("_or_member_epoch", "")),
+            _ => out.push_str(line),
+        }
         out.push('\n');
     }
     out
@@ -218,7 +222,7 @@ struct Compare {
 
 impl Visitor for Compare {
     fn visit<O: Ours, T: Theirs>(&mut self) {
-        for version in compared_versions::<O>() {
+        for version in versions::<O>() {
             assert!(
                 T::VERSIONS.min <= version && version <= T::VERSIONS.max,
                 "{}",
@@ -250,8 +254,7 @@ fn compare<O: Ours, T: Theirs>(ours: &O, version: i16) {
         without_extras(&format!("{theirs:#?}")),
         format!("{ours:#?}\n")
             // Kafka has two structs of this name in one API.
-            .replace("QuotaEntryResult", "EntryData")
-            .replace("            transaction_version: 0,\n", ""),
+            .replace("QuotaEntryResult", "EntryData"),
         "{version}"
     );
 
@@ -284,7 +287,7 @@ struct CompareDefaults;
 
 impl Visitor for CompareDefaults {
     fn visit<O: Ours, T: Theirs>(&mut self) {
-        for version in compared_versions::<O>() {
+        for version in versions::<O>() {
             let mut expected = BytesMut::new();
             T::default().encode(&mut expected, version).unwrap();
             assert_eq!(
@@ -322,10 +325,10 @@ struct CompareAcrossVersions {
 
 impl Visitor for CompareAcrossVersions {
     fn visit<O: Ours, T: Theirs>(&mut self) {
-        for from in compared_versions::<O>() {
+        for from in versions::<O>() {
             let ours: O = sample(Shape::Filled, 1, from);
             let theirs = T::decode(&mut encode(&ours, from), from).unwrap();
-            for to in compared_versions::<O>() {
+            for to in versions::<O>() {
                 let mut bytes = BytesMut::new();
                 let result = ours.encode(&mut bytes, to);
                 let mut their_bytes = BytesMut::new();
@@ -372,7 +375,7 @@ struct SkipUnknownTags;
 
 impl Visitor for SkipUnknownTags {
     fn visit<O: Ours, T: Theirs>(&mut self) {
-        for version in compared_versions::<O>().filter(|&version| O::flexible(version)) {
+        for version in versions::<O>().filter(|&version| O::flexible(version)) {
             let mut bytes = BytesMut::new();
             T::default()
                 .with_unknown_tag()

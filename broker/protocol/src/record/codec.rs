@@ -148,6 +148,8 @@ fn lz4(input: &[u8], out: &mut Vec<u8>) -> io::Result<()> {
         .block_mode(BlockMode::Independent);
     let mut encoder = FrameEncoder::with_frame_info(frame, out);
     encoder.write_all(input)?;
+    // Otherwise the header of a small frame would state the content's size, which Java's producer leaves out.
+    encoder.flush()?;
     encoder.finish()?;
     Ok(())
 }

@@ -23,7 +23,6 @@ impl RegistryClient {
     ///
     /// # Errors
     /// The registry refuses the schema, or gave no usable answer until the deadline.
-    #[must_use]
     pub fn register<'a>(
         &'a self,
         subject: &'a str,
@@ -42,7 +41,6 @@ impl RegistryClient {
     ///
     /// # Errors
     /// Same as [`Self::register`].
-    #[must_use]
     pub fn register_bundle<'a>(
         &'a self,
         subject: &'a str,

@@ -14,7 +14,6 @@ use tokio_rustls::{
     TlsAcceptor,
     rustls::{
         Error as RustlsError, InconsistentKeys, ServerConfig, SupportedProtocolVersion,
-        crypto::ring,
         pki_types::{
             CertificateDer, PrivateKeyDer,
             pem::{self, PemObject},
@@ -119,7 +118,7 @@ fn read(config: &TlsConfig) -> Result<LoadedCertificates, Error> {
     })?;
     let own = Arc::new(SingleCertAndKey::from(own));
 
-    let provider = Arc::new(ring::default_provider());
+    let provider = Arc::new(broker_credentials::crypto_provider());
     let versions: &[&SupportedProtocolVersion] = match config.min_version {
         TlsVersion::V1_2 => &[&TLS12, &TLS13],
         TlsVersion::V1_3 => &[&TLS13],

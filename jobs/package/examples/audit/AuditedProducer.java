@@ -1,4 +1,4 @@
-// A producer that takes part in logferry's audit. Needs Java 17 and kafka-clients.
+// A producer that takes part in logferry's audit. Needs Java 25 and kafka-clients.
 // Usage: java -cp 'libs/*' AuditedProducer.java BROKERS TOPIC [WINDOW_MS] < lines
 
 import static java.nio.charset.StandardCharsets.UTF_8;

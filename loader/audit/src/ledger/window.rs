@@ -4,14 +4,14 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use serde::{Deserialize, Serialize};
-use smallvec::{SmallVec, smallvec};
+use smallvec::SmallVec;
 
 use super::{MIN_SKEW_MS, ProducerInstance, ProducerKey};
 use crate::number_set::NumberSet;
 use crate::ranges::{RangeSet, around};
 
 /// A list that often has one item. An audit of many topics decodes millions of them.
-type SmallList<T> = SmallVec<[T; 1]>;
+type SmallList<T> = SmallVec<T, 1>;
 
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Window {
@@ -218,10 +218,8 @@ impl Window {
     pub(crate) fn coarsen(&mut self) {
         for share in &mut self.shares {
             if let Some(start) = share.start() {
-                share.trails = smallvec![OffsetToSequence::coarse(
-                    start..share.end(),
-                    share.records()
-                )];
+                let coarse = OffsetToSequence::coarse(start..share.end(), share.records());
+                share.trails = SmallList::from([coarse]);
             }
         }
         self.trails = self.shares.len();

@@ -21,7 +21,6 @@ type Blocks = BoxStream<'static, Result<Bytes, Error>>;
 
 #[doc(hidden)]
 impl StoredFile {
-    #[must_use]
     pub fn blocks(self) -> Blocks {
         let blocks = stream::iter(0..self.bytes.div_ceil(BLOCK_BYTES)).then(move |block| {
             let (file, range) = (
@@ -43,7 +42,6 @@ impl StoredFile {
         blocks.boxed()
     }
 
-    #[must_use]
     pub fn json_lines(self) -> BoxFuture<'static, Result<Blocks, Error>> {
         Box::pin(async move {
             let opened = ParquetFile::open(self.clone()).await?;

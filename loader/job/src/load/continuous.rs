@@ -109,7 +109,6 @@ impl ContinuousLoad {
     }
 
     /// Loads until the options' `stop` is cancelled. It fails only if a turn panics.
-    #[must_use]
     pub fn run(mut self) -> BoxFuture<'static, Result<(), Failure>> {
         Box::pin(async move {
             let stop = self.options.stop.clone();

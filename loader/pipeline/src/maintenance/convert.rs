@@ -177,7 +177,6 @@ impl<'a> Conversion<'a> {
     /// # Errors
     /// [`Error::Refused`] if the new dataset has a run of its own, or the old one was rewound or erased from since the
     /// conversion began.
-    #[must_use]
     pub fn run(self) -> BoxFuture<'a, Result<ConversionReport, Error>> {
         Box::pin(async move {
             let (job, mut old) = (self.to.session.job(), self.read_old().await?);

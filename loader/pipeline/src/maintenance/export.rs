@@ -121,7 +121,6 @@ impl ExportReport {
 impl ExportOptions {
     /// Works on one dataset. It can be killed at any point and repeated.
     #[doc(hidden)]
-    #[must_use]
     pub fn run(self, dataset: &OpenDataset) -> BoxFuture<'_, Result<ExportReport, Error>> {
         Box::pin(async move {
             let place = &dataset.place;
@@ -145,13 +144,11 @@ impl ExportOptions {
 }
 
 /// Returns true if a load must export. Most loads complete no hour, and need not take the lock.
-#[must_use]
 pub fn is_due(dataset: &OpenDataset) -> BoxFuture<'_, Result<bool, Error>> {
     Box::pin(async move { noted(&dataset.place, lacks_steps(dataset).await).await })
 }
 
 /// Exports the hours that are due. It leaves them to the next load if another command has the lock.
-#[must_use]
 pub fn after_load(dataset: &OpenDataset) -> BoxFuture<'_, Result<ExportReport, Error>> {
     Box::pin(async move {
         let place = &dataset.place;

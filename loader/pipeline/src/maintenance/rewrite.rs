@@ -103,7 +103,6 @@ impl RewriteReport {
 }
 
 /// Returns what [`rewrite`] would do, and changes nothing.
-#[must_use]
 pub fn plan(dataset: &OpenDataset) -> BoxFuture<'_, Result<RewriteReport, Error>> {
     Box::pin(async move {
         let mut report = RewriteReport::default();
@@ -134,7 +133,6 @@ pub fn plan(dataset: &OpenDataset) -> BoxFuture<'_, Result<RewriteReport, Error>
 
 /// Finishes interrupted work, brings the tables up to date, and rewrites the files whose columns differ from the job's. It can
 /// be killed at any point and repeated.
-#[must_use]
 pub fn rewrite(dataset: &OpenDataset) -> BoxFuture<'_, Result<RewriteReport, Error>> {
     Box::pin(async move {
         let place = &dataset.place;

@@ -172,7 +172,7 @@ impl Log {
         let whole = partition.start..partition.end;
         let offsets = match pruner.mentions(OFFSET) {
             true => narrow(whole, may_match),
-            false => Some(whole.clone()).filter(|_| !whole.is_empty() && may_match(whole))?,
+            false => (!whole.is_empty() && may_match(whole.clone())).then_some(whole)?,
         };
         Some(self.range(&partition.topic, partition.partition, offsets))
     }

@@ -21,6 +21,9 @@ const TOKEN_FILE: &str = "HADOOP_TOKEN_FILE_LOCATION";
 const PLAIN_GREETING: &[u8] = b"hrpc\x09\0\0";
 const GREETING_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// The words with which a NameNode that demands Kerberos refuses such a connection.
+const NO_SIMPLE: &str = "SIMPLE authentication is not enabled";
+
 const COPY_CONFIGURATION: &str = "point HADOOP_CONF_DIR at the cluster's client configuration, or set \
      hadoop.security.authentication to kerberos in core-site.xml";
 const SET_PROTECTION: &str = "set dfs.data.transfer.protection in hdfs-site.xml to the datanodes' value \
@@ -143,6 +146,7 @@ impl Authentication {
                     format!("the namenode rejects the Kerberos ticket: {text}"),
                     CHECK_SERVER,
                 ),
+                ("AccessControlException", _) if text.contains(NO_SIMPLE) => lacks_kerberos(),
                 // A busy NameNode takes some tickets for replays.
                 ("SaslException" | "GSSException", None) => Failure::NotAccepted(text.to_owned()),
                 _ => failure,
@@ -154,8 +158,7 @@ impl Authentication {
             && matches!(self.proof, AuthMethod::Name)
             && demands_kerberos(namenode).await
         {
-            let problem = "the namenode demands Kerberos, but hadoop.security.authentication is not kerberos here";
-            return denied(problem.to_owned(), COPY_CONFIGURATION);
+            return lacks_kerberos();
         }
         failure
     }
@@ -189,6 +192,12 @@ impl Authentication {
         }
         failure
     }
+}
+
+fn lacks_kerberos() -> Failure {
+    let problem =
+        "the namenode demands Kerberos, but hadoop.security.authentication is not kerberos here";
+    denied(problem.to_owned(), COPY_CONFIGURATION)
 }
 
 const fn denied(problem: String, remedy: &'static str) -> Failure {
@@ -231,7 +240,7 @@ fn kerberos_status(error: &HdfsError) -> Option<Status> {
     })
 }
 
-/// Connects once more to read the NameNode's refusal, which hdfs-native discards.
+/// Connects once more to read the NameNode's refusal, which is lost if the connection is reset first.
 async fn demands_kerberos(namenode: &str) -> bool {
     let mut answer = Vec::new();
     let exchange = async {
@@ -242,5 +251,5 @@ async fn demands_kerberos(namenode: &str) -> bool {
     };
     // Only the bytes that have arrived matter.
     drop(tokio::time::timeout(GREETING_TIMEOUT, exchange).await);
-    String::from_utf8_lossy(&answer).contains("SIMPLE authentication is not enabled")
+    String::from_utf8_lossy(&answer).contains(NO_SIMPLE)
 }

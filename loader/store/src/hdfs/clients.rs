@@ -5,9 +5,8 @@ use std::time::Duration;
 use hdfs_native::{Client, ClientBuilder, WriteOptions};
 
 use super::access::Authentication;
-use super::conf::{Cluster, HadoopConf, KEY_PROVIDER, NameNodeGroup};
+use super::conf::{Cluster, HadoopConf, KEY_PROVIDER, NameNodeGroup, UMASK};
 use super::errors::Failure;
-use super::modes::UmaskChooser;
 use crate::{Result, StoreConfig};
 
 /// A multiple of the default least block, and of the cells of Hadoop's erasure coding policies.
@@ -22,7 +21,7 @@ pub(super) struct ClientSettings {
     pub(super) access: Authentication,
     user: Option<String>,
     pub(super) timeout: Duration,
-    pub(super) modes: UmaskChooser,
+    umask: u32,
     replication: Option<u32>,
     block_size: Option<u64>,
 }
@@ -40,7 +39,7 @@ impl ClientSettings {
             cluster,
             user: config.hadoop_user.clone(),
             timeout: config.operation_timeout,
-            modes: UmaskChooser::new(conf.umask()?, conf.acls_decide()),
+            umask: conf.umask()?,
             replication: conf.replication()?,
             block_size: conf.block_size()?,
             conf,
@@ -67,9 +66,11 @@ impl ClientSettings {
     /// Creates a client. This may wait for the KDC, but does not connect to a NameNode.
     pub(super) fn client(&self, route: NameNodeGroup) -> Result<Client, Failure> {
         let mut properties = self.conf.for_client(&self.cluster, route);
+        properties.insert(UMASK.to_owned(), format!("{:03o}", self.umask & 0o777));
+
+        // The key server's client takes the process's provider, also if only the NameNode names a key server.
+        broker_credentials::install_crypto_provider();
         if properties.contains_key(KEY_PROVIDER) {
-            // The key server's client takes the process's provider. The call fails if that is set already.
-            drop(tokio_rustls::rustls::crypto::ring::default_provider().install_default());
             match self.builder()?.with_config(&properties).build() {
                 Ok(client) => return Ok(client),
                 // Datasets outside encryption zones still work.

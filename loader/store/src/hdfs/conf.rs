@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use super::site::{self, Environment, Site, refuse};
 use crate::{Error, Result, StoreConfig};
 
-/// NEVER, since hdfs-native 0.14.8 fails the write under DEFAULT when a DataNode of three dies.
+/// NEVER, since hdfs-native fails the write under DEFAULT when a DataNode of three dies.
 const REPLACE_POLICY: &str = "dfs.client.block.write.replace-datanode-on-failure.policy";
 const REPLACE_BEST_EFFORT: &str = "dfs.client.block.write.replace-datanode-on-failure.best-effort";
 const FAILOVER_MAX_ATTEMPTS: &str = "dfs.client.failover.max.attempts";
@@ -19,7 +19,23 @@ const FAILOVER_RESOLVE: &str = "dfs.client.failover.resolve-needed";
 /// The address of the key server for encryption zones.
 pub(super) const KEY_PROVIDER: &str = "hadoop.security.key.provider.path";
 
+pub(super) const UMASK: &str = "fs.permissions.umask-mode";
+
 const AUTHENTICATION: &str = "hadoop.security.authentication";
+
+/// The keys that hdfs-native does not get. The store sets the sizes for each file itself. It accepts the principal and
+/// the protection that a NameNode announces, because one configuration may serve several clusters and realms.
+const WITHHELD: [&str; 6] = [
+    "dfs.blocksize",
+    "dfs.block.size",
+    "dfs.replication",
+    "dfs.namenode.kerberos.principal",
+    "dfs.namenode.kerberos.principal.pattern",
+    "hadoop.rpc.protection",
+];
+
+/// Lets a configuration with Kerberos also reach a cluster without it.
+const FALLBACK_TO_SIMPLE: &str = "ipc.client.fallback-to-simple-auth-allowed";
 
 /// Hadoop's default NameNode port.
 const DEFAULT_PORT: u16 = 8020;
@@ -248,7 +264,7 @@ impl HadoopConf {
         let set = self
             .properties
             .iter()
-            .filter(|(_, value)| !value.is_empty());
+            .filter(|(key, value)| !value.is_empty() && !WITHHELD.contains(&key.as_str()));
         let mut all: HashMap<_, _> = set
             .map(|(key, value)| (key.clone(), value.clone()))
             .collect();
@@ -286,6 +302,7 @@ impl HadoopConf {
             (REPLACE_POLICY, "NEVER"),
             (REPLACE_BEST_EFFORT, "true"),
             (FAILOVER_MAX_ATTEMPTS, "2"),
+            (FALLBACK_TO_SIMPLE, "true"),
         ];
         let open = defaults
             .into_iter()
@@ -320,20 +337,13 @@ impl HadoopConf {
                 .is_some_and(|on| on.eq_ignore_ascii_case("true"))
     }
 
-    /// `fs.permissions.umask-mode`, by default 022 as in Hadoop. hdfs-native has no umask.
+    /// `fs.permissions.umask-mode`, by default 022 as in Hadoop.
     pub(crate) fn umask(&self) -> Result<u32> {
-        const KEY: &str = "fs.permissions.umask-mode";
-        let Some(value) = self.get(KEY) else {
+        let Some(value) = self.get(UMASK) else {
             return Ok(0o022);
         };
         site::umask(value)
-            .ok_or_else(|| self.refuse_value(KEY, value, "write it as 022 or as u=rwx,g=rx,o=rx"))
-    }
-
-    /// Returns true if a default ACL takes the place of the umask, as it does by default since Hadoop 3.
-    pub(crate) fn acls_decide(&self) -> bool {
-        self.get("dfs.namenode.posix.acl.inheritance.enabled")
-            .is_none_or(|value| !value.eq_ignore_ascii_case("false"))
+            .ok_or_else(|| self.refuse_value(UMASK, value, "write it as 022 or as u=rwx,g=rx,o=rx"))
     }
 
     /// `dfs.replication`, if set; else the NameNode's default holds.
@@ -476,7 +486,12 @@ mod tests {
         let open = get(&conf(&[]), NameNodeGroup::From(0));
         assert_eq!(open[REPLACE_POLICY], "NEVER");
         assert_eq!(open[FAILOVER_MAX_ATTEMPTS], "2");
-        let set = conf(&[(REPLACE_POLICY, "ALWAYS"), (FAILOVER_MAX_ATTEMPTS, "9")]);
+        assert_eq!(open[FALLBACK_TO_SIMPLE], "true");
+        let set = conf(&[
+            (REPLACE_POLICY, "ALWAYS"),
+            (FAILOVER_MAX_ATTEMPTS, "9"),
+            (FALLBACK_TO_SIMPLE, "false"),
+        ]);
         assert_eq!(
             get(&set, NameNodeGroup::From(0))
                 .into_keys()

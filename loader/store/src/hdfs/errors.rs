@@ -197,6 +197,10 @@ impl Request<'_> {
         }
     }
 
+    #[expect(
+        clippy::wildcard_enum_match_arm,
+        reason = "the library may add kinds, and the others need no advice of their own"
+    )]
     fn native_error(&self, error: HdfsError) -> Error {
         let path = self.path.clone();
         match error {
@@ -220,7 +224,8 @@ impl Request<'_> {
                 Error::IsADirectory { path }
             }
             HdfsError::AlreadyExists(_) => Error::AlreadyExists { path },
-            HdfsError::FileNotFound(_) => Error::NotFound { path },
+            HdfsError::FileNotFound(trace) => self.refused("FileNotFoundException", &trace),
+            HdfsError::PermissionDenied(trace) => self.refused("AccessControlException", &trace),
             HdfsError::IsADirectoryError(_) => Error::IsADirectory { path },
             HdfsError::InvalidPath(reason) => Error::InvalidPath {
                 path: path.to_string(),
@@ -242,15 +247,7 @@ impl Request<'_> {
                     .unwrap_or_default()
                     .into(),
             },
-            HdfsError::ChecksumError
-            | HdfsError::InvalidArgument(_)
-            | HdfsError::UrlParseError(_)
-            | HdfsError::OperationFailed(_)
-            | HdfsError::BlocksNotFound(_)
-            | HdfsError::TrashNotEnabled
-            | HdfsError::ErasureCodingError(_)
-            | HdfsError::InternalError(_)
-            | HdfsError::XmlParseError(_) => self.io(error.into()),
+            _ => self.io(error.into()),
         }
     }
 

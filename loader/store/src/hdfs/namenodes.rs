@@ -278,6 +278,12 @@ fn reason_to_wait(error: &HdfsError) -> Option<String> {
     if let HdfsError::IOError(error) = error {
         return Some(error.to_string());
     }
+    if matches!(
+        error,
+        HdfsError::FileNotFound(_) | HdfsError::PermissionDenied(_)
+    ) {
+        return None;
+    }
     let (HdfsError::RPCError(class, text) | HdfsError::FatalRPCError(class, text)) = error else {
         return Some(error.to_string());
     };

@@ -65,8 +65,7 @@ impl Transport {
         if let Some(client) = cell.get() {
             return Ok(client);
         }
-        // This fails only if there is a provider already.
-        drop(tokio_rustls::rustls::crypto::ring::default_provider().install_default());
+        broker_credentials::install_crypto_provider();
         let builder = Client::builder()
             .redirect(reqwest::redirect::Policy::none())
             .connect_timeout(self.timeout.min(Duration::from_secs(10)))

@@ -3,7 +3,7 @@
 use std::fmt::Write as _;
 use std::path::Path;
 
-use test_support::{compile_java_strictly, java};
+use test_support::{compile_java_strictly, older_java};
 
 use crate::cluster::printed;
 use crate::write;
@@ -139,9 +139,12 @@ fn five_hundred_subjects_are_spelled_as_java_spells_them() {
     );
 
     let source = Path::new(super::SOURCES).join("Subjects.java");
-    let classes = compile_java_strictly(&source, dir.path()).unwrap();
-    let output = java(64, classes.path().to_str().unwrap())
-        .args(["Subjects", &file])
+    compile_java_strictly(&source, dir.path()).unwrap();
+
+    // Stored ACLs have the principals of Java 17. Java 25 refuses some of these names.
+    let output = older_java(256, "")
+        .arg(&source)
+        .arg(&file)
         .output()
         .unwrap();
     let of_java = printed(&output);

@@ -104,7 +104,6 @@ impl Operator<'_> {
     }
 
     #[track_caller]
-    #[expect(clippy::print_stderr, reason = "a campaign reports its progress")]
     fn is_healthy_after(&self, event: &str) {
         let due = [self.rounds * RECORDS_PER_ROUND; 2];
         let healthy = wait_until(DUE_AFTER, || {

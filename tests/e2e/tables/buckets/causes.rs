@@ -29,7 +29,7 @@ fn maintenance_outlasts_throttling_and_an_archived_object_is_named() {
     let refusals = Arc::new(AtomicU32::new(0));
     let left = Arc::clone(&refusals);
     let _proxy = fixture.behind(&server, move |request, server| {
-        match left.fetch_update(SeqCst, SeqCst, |count| count.checked_sub(1)) {
+        match left.try_update(SeqCst, SeqCst, |count| count.checked_sub(1)) {
             Ok(_) => error(503, "SlowDown"),
             Err(_) => request.forward(server),
         }

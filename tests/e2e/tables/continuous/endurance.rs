@@ -96,7 +96,6 @@ fn long_continuous_cost_stays_flat() {
 }
 
 /// Compares the twentieth thousand of runs with the third.
-#[expect(clippy::print_stdout, reason = "the page of figures quotes them")]
 fn assert_flat(table: &Fixture, samples: &[Sample]) {
     let growth = |of: fn(&Sample) -> f64| {
         (of(&samples[19]) - of(&samples[18])) / (of(&samples[2]) - of(&samples[1]))

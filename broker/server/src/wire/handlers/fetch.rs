@@ -488,11 +488,12 @@ fn locate_by_role(
     match answer {
         FetchDecision::Alone => locate(),
         // The role is checked after the lookup, because a former leader's log may hold other records.
-        FetchDecision::AsLeader(epoch) => Some(locate())
-            .filter(|_| {
-                partition.leads() && partition.leader_epoch() == epoch && !partition.is_closed()
-            })
-            .unwrap_or(not_leader),
+        FetchDecision::AsLeader(epoch) => {
+            let located = locate();
+            let still_leads =
+                partition.leads() && partition.leader_epoch() == epoch && !partition.is_closed();
+            if still_leads { located } else { not_leader }
+        }
         // Only the leader may tell a consumer that its position is wrong.
         FetchDecision::AsFollower => Some(locate())
             .filter(|found| {

@@ -235,7 +235,7 @@ async fn tls_clients_that_do_not_read_hold_none_of_the_fetch_memory() {
         .add(CertificateDer::from_pem_file(pki.authority.ca_file()).unwrap())
         .unwrap();
     let tls = rustls::ClientConfig::builder_with_provider(Arc::new(
-        rustls::crypto::ring::default_provider(),
+        broker_credentials::crypto_provider(),
     ));
     let tls = tls
         .with_safe_default_protocol_versions()

@@ -289,7 +289,7 @@ impl<'a> Comparison<'a> {
             self.name_successor(&mut sum, best, is_gone && may_share_column);
             return Some(sum).filter(|sum| sum.count > least);
         }
-        Some(sum).filter(|_| old.has_stopped)
+        old.has_stopped.then_some(sum)
     }
 
     /// Records the new field in a sum and, `with_alias`, the column that reads both fields.

@@ -141,7 +141,6 @@ impl TableFile {
     }
 
     /// Reads the rows that readers see, with the `wanted` columns, which it finds by their ids.
-    #[must_use]
     pub fn rows<'a>(
         &'a self,
         wanted: &'a SchemaRef,

@@ -24,7 +24,6 @@ const DELIVERY_BYTES: usize = 4 << 20;
 
 impl Backup {
     /// Reads a topic from an offset in each partition on. Each item has the next batches of each partition.
-    #[must_use]
     pub fn read<'a>(
         &'a self,
         topic: &'a ArchivedTopic,

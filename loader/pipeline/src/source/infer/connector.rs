@@ -17,7 +17,6 @@ const MAX_NAMES: usize = 5;
 
 /// Samples the topics that have Debezium's events, and returns a warning for each sign that they differ from their
 /// tables. Each begins with its topic, and names the remedy. A failure to sample is a warning too.
-#[must_use]
 pub fn connector_warnings<'a>(
     client: &'a Client,
     job: &'a JobConfig,

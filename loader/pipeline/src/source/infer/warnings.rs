@@ -111,7 +111,6 @@ pub fn dropped_field_warnings(schema: &TableSchema, untaken: &Untaken) -> Vec<St
 
 /// Returns the [`dropped_field_warnings`] that a run of `plan` would give, judging by samples of its records. If it has
 /// none, the newest run decides. A failure to find that out is a warning too.
-#[must_use]
 pub fn dropped_field_warnings_of_plan<'a>(
     client: &'a Client,
     job: &'a JobConfig,

@@ -209,7 +209,7 @@ impl Dictionary {
     /// Returns the dictionary page and the number of its values, if a page refers to it.
     pub(super) fn page(&self) -> Option<(&[u8], u32)> {
         let (values, bytes) = self.used;
-        Some((self.plain.get(..bytes)?, values)).filter(|_| self.pages > 0)
+        (self.pages > 0).then_some((self.plain.get(..bytes)?, values))
     }
 }
 
