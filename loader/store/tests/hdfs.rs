@@ -13,8 +13,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::runtime::Runtime;
 use tokio::sync::watch;
 
-/// One runtime for all tests: hdfs-native shares datanode connections between clients, and they die with the
-/// runtime that created them.
+/// One runtime for all tests, because a client's connections die with the runtime that created them.
 static RUNTIME: LazyLock<Runtime> = LazyLock::new(|| Runtime::new().unwrap());
 
 fn config(hdfs: &Hdfs) -> StoreConfig {

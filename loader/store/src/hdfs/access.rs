@@ -24,6 +24,9 @@ const GREETING_TIMEOUT: Duration = Duration::from_secs(2);
 /// The words with which a NameNode that demands Kerberos refuses such a connection.
 const NO_SIMPLE: &str = "SIMPLE authentication is not enabled";
 
+/// `GSS_S_NO_CRED` of RFC 2744.
+const GSS_NO_CREDENTIAL: u32 = 7 << 16;
+
 const COPY_CONFIGURATION: &str = "point HADOOP_CONF_DIR at the cluster's client configuration, or set \
      hadoop.security.authentication to kerberos in core-site.xml";
 const SET_PROTECTION: &str = "set dfs.data.transfer.protection in hdfs-site.xml to the datanodes' value \
@@ -132,6 +135,9 @@ impl Authentication {
             return failure;
         };
         let is_first = !self.admitted.load(Ordering::Relaxed);
+        if matches!(error, HdfsError::NoSASLMechanism) && matches!(self.proof, AuthMethod::Name) {
+            return lacks_kerberos();
+        }
         if let Some(status) = kerberos_status(error) {
             return self.explain_ticket(status).await;
         }
@@ -226,12 +232,13 @@ fn suggests_sasl(failure: &Failure) -> bool {
 
 /// Returns the failure of the Kerberos library, if `error` is one.
 fn kerberos_status(error: &HdfsError) -> Option<Status> {
-    let (major, minor, message) = if let HdfsError::GSSAPIError(major, minor, message) = error {
-        (major.raw(), *minor, message.clone())
-    } else if matches!(error, HdfsError::OperationFailed(text) if text.contains("libgssapi")) {
-        (0, 0, error.to_string())
-    } else {
-        return None;
+    let (major, minor, message) = match error {
+        HdfsError::GSSAPIError(major, minor, message) => (major.raw(), *minor, message.clone()),
+        // hdfs-native drops the reason why it has no ticket, so the login has to find it again.
+        HdfsError::NoSASLMechanism => (GSS_NO_CREDENTIAL, 0, error.to_string()),
+        HdfsError::OperationFailed(text) if text.contains("libgssapi") => (0, 0, error.to_string()),
+        HdfsError::SASLError(text) if text.contains("Kerberos principal") => (0, 0, text.clone()),
+        _ => return None,
     };
     Some(Status {
         major,
