@@ -231,6 +231,10 @@ fn suggests_sasl(failure: &Failure) -> bool {
 }
 
 /// Returns the failure of the Kerberos library, if `error` is one.
+#[expect(
+    clippy::wildcard_enum_match_arm,
+    reason = "the library's other errors are not about Kerberos"
+)]
 fn kerberos_status(error: &HdfsError) -> Option<Status> {
     let (major, minor, message) = match error {
         HdfsError::GSSAPIError(major, minor, message) => (major.raw(), *minor, message.clone()),
