@@ -15,26 +15,27 @@ def nameable_packages() -> set[str]:
 
 def main() -> None:
     nameable = {name.replace("-", "_") for name in nameable_packages()}
-    builds: dict[str, list[tuple[int, str, Path]]] = {}
+    builds: dict[str, list[tuple[int, str, list[Path]]]] = {}
     for message in map(json.loads, sys.stdin):
         for path in message.get("linked_paths", []):
             print(f"-L{path}")
         if message["reason"] != "compiler-artifact" or message["target"]["kind"] == ["custom-build"]:
             continue
+
+        # A library's code and its metadata are separate files, and each library has a folder of its own.
+        files = [file for file in map(Path, message["filenames"]) if file.suffix in (".rlib", ".rmeta", ".so")]
+        for folder in {file.parent for file in files}:
+            print(f"-Ldependency={folder}")
+
         name, package = message["target"]["name"], message["package_id"]
         version = package.replace("#", "@").rpartition("@")[2]
-        if package.startswith("path+") or {name, f"{name} {version}"} & nameable:
-            for file in map(Path, message["filenames"]):
-                if file.suffix in (".rlib", ".so"):
-                    builds.setdefault(name, []).append(
-                        (len(message["features"]), message["profile"]["opt_level"], file)
-                    )
+        if files and (package.startswith("path+") or {name, f"{name} {version}"} & nameable):
+            builds.setdefault(name, []).append((len(message["features"]), message["profile"]["opt_level"], files))
+
     # Macros and build scripts may have a second build of a library, with fewer features or less optimisation.
-    chosen = {name: max(candidates)[2] for name, candidates in builds.items()}
-    for name, file in chosen.items():
-        print(f"--extern={name}={file}")
-    for folder in {file.parent for file in chosen.values()}:
-        print(f"-Ldependency={folder}")
+    for name, candidates in builds.items():
+        for file in max(candidates)[2]:
+            print(f"--extern={name}={file}")
 
 
 if __name__ == "__main__":
