@@ -243,8 +243,9 @@ impl<'a> Run<'a> {
         });
     }
 
-    /// Waits until `done` accepts the committed counts. Fails early after a wrong count or the end of an instance.
+    /// Waits until `done` accepts the committed counts. Fails early after a wrong count or the end of a process.
     fn wait(&self, what: &str, done: impl Fn(&Counts) -> bool) {
+        let processes = || self.instances.iter().flatten().chain([&self.watcher]);
         let mut outcome = Ok(false);
         let mut polls = 0;
         let ended = wait_until(PATIENCE, || {
@@ -253,8 +254,8 @@ impl<'a> Run<'a> {
             if polls % 10 == 0 {
                 outcome = counts(&self.watcher.output().unwrap()).map(|counts| done(&counts));
             }
-            if !self.instances.iter().flatten().all(Process::is_running) {
-                outcome = Err("an instance gave up".to_owned());
+            if let Some(ended) = processes().find(|process| !process.is_running()) {
+                outcome = Err(format!("{} gave up", ended.name()));
             }
             outcome != Ok(false)
         });
@@ -264,7 +265,7 @@ impl<'a> Run<'a> {
             outcome == Ok(true),
             "seed {}, waiting for {what}: {outcome:?}, {ended:?}\n{}the broker's log:\n{}",
             self.seed,
-            self.instances.iter().flatten().map(end).collect::<String>(),
+            processes().map(end).collect::<String>(),
             self.target.log()
         );
     }

@@ -3,7 +3,7 @@
 use std::net::TcpStream;
 use std::time::Duration;
 
-use test_support::{Kafka, KafkaOptions, Process, Scratch};
+use test_support::{Kafka, KafkaOptions, Process, Scratch, wait_until};
 
 use crate::brokers::{Brokers, NODES, logferry, wait_for_brokers, wait_in_sync};
 
@@ -69,6 +69,12 @@ impl Target {
             .unwrap();
         let printed = String::from_utf8_lossy(&output.stderr);
         assert!(output.status.success(), "{topic}: {printed}");
+
+        // Kafka's controller may answer before its broker knows the topic, and kcat gives up on an unknown one.
+        let mut describe = logferry();
+        describe.args(["topics", "--brokers", self.address(), "describe", topic]);
+        let is_known = || describe.output().unwrap().status.success();
+        wait_until(START_PATIENCE, is_known).unwrap();
     }
 
     /// Sends SIGKILL, then restarts the broker on the same files. In a cluster, `turn` chooses the broker, which
