@@ -25,6 +25,10 @@ const SKIPPED: [&str; 6] = [
     "TestShareGroupOffsetsAdmin",
 ];
 
+/// This test stops polling after any two topics, although it subscribes to `__consumer_offsets` besides the two that it
+/// expects. It is reliable only if one broker sends all three in the same response.
+const NEEDS_ONE_BROKER: &str = "^Test848RegexBrokerResolves$";
+
 /// The suite takes 80 s on Apache Kafka.
 const PATIENCE: Duration = Duration::from_secs(280);
 
@@ -80,6 +84,10 @@ fn run(target: &Target) -> (BTreeMap<String, String>, String) {
         .args(["-test.v", "-test.timeout=270s", "-test.run", PATTERN])
         .env("KGO_SEEDS", target.address())
         .envs(SETTINGS.iter().copied());
+    if target.nodes() > 1 {
+        command.args(["-test.skip", NEEDS_ONE_BROKER]);
+    }
+
     let folder = Scratch::new("logferry-kgo-").unwrap();
     let mut process = Process::start("kgo", &command, &folder.path().join("log")).unwrap();
     let ended = test_support::wait_until(PATIENCE, || !process.is_running());
