@@ -6,6 +6,7 @@ mod encoder;
 mod files;
 mod input;
 mod lines;
+mod misread_ids;
 mod once;
 mod origins;
 mod record;

@@ -1,10 +1,8 @@
 //! Encodes JSON lines with one schema.
 
 use std::path::Path;
-use std::sync::{Arc, Once};
+use std::sync::Arc;
 
-use base64::Engine as _;
-use base64::engine::general_purpose::URL_SAFE;
 use broker_avro::framing::{SchemaId, WireFormat};
 use broker_avro::from_json;
 use broker_avro::logical::{Logical, Unit};
@@ -15,7 +13,6 @@ use broker_schema::protobuf::{self, MessageId, WellKnown, indexes};
 use broker_schema::{Language, ParsedSchema};
 use clap::Args;
 use loader_pipeline::job::{RecordFormat, RecordFraming};
-use memchr::memmem;
 
 use crate::cli::formats::{SchemaSource, format_of_file, registry_client, registry_config};
 use crate::cli::{Brokers, warn};
@@ -45,7 +42,6 @@ pub(in crate::cli) struct Encoder {
     prefix: Vec<u8>,
     pub(super) reads_base64: bool,
     pub(super) keeps_nanoseconds: bool,
-    misread_warning: Once,
 }
 
 #[derive(Debug)]
@@ -168,22 +164,6 @@ fn or_a_file(name: &str, error: RegistryError) -> Failure {
     }
 }
 
-/// Returns a UUID or a hexadecimal digest among the strings of `json` that the encoding has read as base64.
-fn misread_text<'a>(json: &'a str, encoded: &[u8]) -> Option<&'a str> {
-    const MIN_DIGITS: usize = 32;
-    let is_hex = |text: &&str| {
-        text.len() >= MIN_DIGITS
-            && text
-                .bytes()
-                .all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f' | b'-'))
-    };
-    let was_decoded = |text: &&str| {
-        let start = URL_SAFE.decode(text.get(..MIN_DIGITS).unwrap_or_default());
-        start.is_ok_and(|bytes| memmem::find(encoded, &bytes).is_some())
-    };
-    json.split('"').filter(is_hex).find(was_decoded)
-}
-
 impl Encoder {
     /// `id` is the registry's, if the framing has one.
     pub(in crate::cli) fn new(
@@ -225,7 +205,6 @@ impl Encoder {
         Ok(Self {
             reads_base64: encoding.reads_base64(),
             keeps_nanoseconds: encoding.keeps_nanoseconds(),
-            misread_warning: Once::new(),
             encoding,
             prefix,
         })
@@ -244,16 +223,6 @@ impl Encoder {
                     .map_err(|error| error.to_string())?;
                 value.extend(json.as_bytes());
             }
-        }
-
-        if self.reads_base64
-            && !self.misread_warning.is_completed()
-            && let Some(text) = misread_text(json, &value)
-        {
-            self.misread_warning.call_once(|| warn(&format!(
-                "\"{text:.40}\" looks like text, but its field has bytes, so it is read as base64 and stored as other bytes; \
-                 encode such text in base64, or select it with `sql --lossless` and without `::text`"
-            )));
         }
         Ok(value)
     }

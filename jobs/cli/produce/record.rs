@@ -14,7 +14,7 @@ use serde_json::{Map, Value};
 use super::input::{BadLine, json_object};
 use super::replay::PrintedRecord;
 use super::time::time_ms;
-use super::{Encoder, InputFormat, Produce};
+use super::{Encoder, InputFormat, Produce, misread_ids};
 
 impl Produce {
     pub(super) fn record(&self, topic: &TopicName, line: Bytes) -> Result<ProducerRecord, BadLine> {
@@ -89,7 +89,9 @@ impl Produce {
 
         let value = &*record.value.clone().unwrap_or_default();
         if let Some(encoder) = &self.encoder {
-            record.value = Some(encode(encoder, value)?);
+            let encoded = encode(encoder, value)?;
+            misread_ids::check(encoder, value, &encoded)?;
+            record.value = Some(encoded);
         }
 
         // Parsing into a tree is slow, so it serves only to read fields, or to explain a bad line.
@@ -118,7 +120,13 @@ impl Produce {
             .map(jiff::Timestamp::as_millisecond)
             .or(record.timestamp_ms);
         if let Some((encoder, value)) = self.encoder.as_ref().zip(record.value.as_ref()) {
-            record.value = Some(encode(encoder, value)?);
+            let encoded = encode(encoder, value)?;
+
+            // `cat` prints all bytes in base64, whatever that happens to look like.
+            if !printed.has_decoded_value() {
+                misread_ids::check(encoder, value, &encoded)?;
+            }
+            record.value = Some(encoded);
         }
         Ok(record)
     }

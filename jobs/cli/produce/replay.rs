@@ -80,9 +80,7 @@ impl<'a> PrintedRecord<'a> {
 
     /// Refuses a record that would be sent in another encoding than it had, or be encoded twice.
     pub(super) fn check_encoding(&self, has_schema: bool) -> Result<(), BadLine> {
-        let is_set = |name| self.field(name) == Some("true");
-
-        if is_set(KEY_DECODED) {
+        if self.field(KEY_DECODED) == Some("true") {
             return Err(BadLine::new(
                 "has a key that `cat` has decoded, and that cannot be encoded again",
                 format!(
@@ -90,7 +88,7 @@ impl<'a> PrintedRecord<'a> {
                 ),
             ));
         }
-        if is_set(VALUE_DECODED) && !has_schema && self.field("value").is_some() {
+        if self.has_decoded_value() && !has_schema && self.field("value").is_some() {
             return Err(BadLine::new(
                 "has a value that `cat` has decoded",
                 format!(
@@ -98,7 +96,7 @@ impl<'a> PrintedRecord<'a> {
                 ),
             ));
         }
-        if has_schema && !is_set(VALUE_DECODED) && self.field("value").is_some_and(is_bytes) {
+        if has_schema && !self.has_decoded_value() && self.field("value").is_some_and(is_bytes) {
             return Err(BadLine::new(
                 "has a value that is still encoded",
                 "leave out --schema, which is only for decoded values",
@@ -129,6 +127,10 @@ impl<'a> PrintedRecord<'a> {
                 "use jq 1.7 or later, or select the records with `sql`; if the change is intended, delete the field `{LONG_INTEGERS}`"
             ),
         ))
+    }
+
+    pub(super) fn has_decoded_value(&self) -> bool {
+        self.field(VALUE_DECODED) == Some("true")
     }
 
     pub(super) fn has_key_as_bytes(&self) -> bool {
