@@ -54,8 +54,13 @@ fn edit_value<'a>(kind: &Kind, json: &'a str, depth: usize, edits: &mut Edits<'a
     };
 
     match message.full_name() {
-        "google.protobuf.Duration" if json.parse::<f64>().is_ok() => {
-            edits.push((json, format!("\"{json}s\"")));
+        "google.protobuf.Duration" if let Ok(seconds) = json.parse::<f64>() => {
+            // A script such as `jq` writes a small number with an exponent, which a duration cannot have.
+            let text = match json.contains(['e', 'E']) {
+                true => format!("\"{seconds}s\""),
+                false => format!("\"{json}s\""),
+            };
+            edits.push((json, text));
         }
         // The members of these objects are data, whatever they are called.
         "google.protobuf.Struct" | "google.protobuf.Value" => {}
