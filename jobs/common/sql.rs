@@ -64,7 +64,7 @@ pub struct Sql {
     /// In CSV, leave text as it is even if a spreadsheet would run it as a formula.
     #[arg(long, requires = "output")]
     pub exact: bool,
-    /// Keep the nanoseconds of timestamps, and print all bytes in JSON as tagged base64, so that `produce --schema` gets the exact values.
+    /// Print all bytes in JSON as tagged base64, and compute times in nanoseconds, so that `produce --schema` gets the exact values.
     #[arg(long)]
     pub lossless: bool,
     /// Exit with 76 if the answer is incomplete, as the warnings say.

@@ -8,7 +8,7 @@ use loader_sql::arrow::array::{RecordBatch, StructArray};
 use loader_sql::arrow::datatypes::SchemaRef;
 use loader_sql::arrow::error::ArrowError;
 use loader_sql::arrow::ipc::writer::StreamWriter;
-use loader_sql::json;
+use loader_sql::{Settings, json};
 use logferry_common::inexact::Inexact;
 use logferry_common::sql::{OutputFormat, Sql};
 use parquet::arrow::ArrowWriter;
@@ -46,9 +46,11 @@ impl Style {
         Ok(())
     }
 
-    /// Returns true if the types of a result must be final before its first row is written.
-    pub(crate) const fn settles_types(self, format: OutputFormat) -> bool {
-        self.is_lossless || matches!(format, OutputFormat::Arrow | OutputFormat::Parquet)
+    /// Makes the engine return the types that a format needs.
+    pub(crate) const fn configure(self, format: OutputFormat, settings: &mut Settings) {
+        let has_types = matches!(format, OutputFormat::Arrow | OutputFormat::Parquet);
+        settings.settles_types = self.is_lossless || has_types;
+        settings.returns_times_as_text = !has_types;
     }
 }
 

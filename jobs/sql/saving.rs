@@ -57,7 +57,7 @@ pub(crate) async fn save(
         .tempfile_in(directory.unwrap_or_else(|| Path::new(".")))
         .map_err(cannot_write)?;
 
-    settings.settles_types = style.settles_types(format);
+    style.configure(format, &mut settings);
     let observer = Arc::clone(&settings.observer);
     let engine = Engine::new(settings).map_err(failure)?;
     let mut answer = engine.query(statement).await.map_err(failure)?;

@@ -71,7 +71,7 @@ impl Session {
         }
         let progress = Arc::new(Progress::new());
         let mut settings = settings::engine(&arguments, sources);
-        settings.settles_types = Style::of(&arguments).settles_types(format);
+        Style::of(&arguments).configure(format, &mut settings);
         settings.observer = Arc::<Progress>::clone(&progress);
         Engine::new(settings.clone()).map_err(failure)?;
         Ok(Self {

@@ -18,8 +18,13 @@ type Body = dyn Fn(Vec<ArrayRef>, &DataType) -> EngineResult<ArrayRef> + Send + 
 /// Within a statement, the name and the result's type must identify the closure.
 pub(crate) struct ArrayFunction {
     name: String,
-    result: DataType,
+    result: ResultType,
     may_add_nulls: bool,
+}
+
+enum ResultType {
+    Fixed(DataType),
+    OfFirstArgument(fn(&DataType) -> DataType),
 }
 
 impl ArrayFunction {
@@ -32,7 +37,16 @@ impl ArrayFunction {
         };
         Self {
             name,
-            result,
+            result: ResultType::Fixed(result),
+            may_add_nulls: false,
+        }
+    }
+
+    /// Returns a function whose type follows from that of its first argument, which the analyser may still change.
+    pub(crate) fn generic(name: &str, result: fn(&DataType) -> DataType) -> Self {
+        Self {
+            name: name.to_owned(),
+            result: ResultType::OfFirstArgument(result),
             may_add_nulls: false,
         }
     }
@@ -77,16 +91,24 @@ impl ScalarUDFImpl for Definition {
         &ANY
     }
 
-    fn return_type(&self, _: &[DataType]) -> EngineResult<DataType> {
-        Ok(self.function.result.clone())
+    fn return_type(&self, arguments: &[DataType]) -> EngineResult<DataType> {
+        Ok(match &self.function.result {
+            ResultType::Fixed(result) => result.clone(),
+            ResultType::OfFirstArgument(result) => arguments.first().map_or(DataType::Null, result),
+        })
     }
 
     fn return_field_from_args(&self, call: ReturnFieldArgs<'_>) -> EngineResult<FieldRef> {
         let is_nullable =
             self.function.may_add_nulls || call.arg_fields.iter().any(|field| field.is_nullable());
+        let arguments = Vec::from_iter(
+            call.arg_fields
+                .iter()
+                .map(|field| field.data_type().clone()),
+        );
         Ok(Arc::new(Field::new(
             self.name(),
-            self.function.result.clone(),
+            self.return_type(&arguments)?,
             is_nullable,
         )))
     }
@@ -96,8 +118,11 @@ impl ScalarUDFImpl for Definition {
             .args
             .into_iter()
             .map(|argument| argument.into_array(call.number_rows));
-        (self.body)(arrays.collect::<EngineResult<_>>()?, &self.function.result)
-            .map(ColumnarValue::Array)
+        (self.body)(
+            arrays.collect::<EngineResult<_>>()?,
+            call.return_field.data_type(),
+        )
+        .map(ColumnarValue::Array)
     }
 }
 

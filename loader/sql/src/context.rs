@@ -33,7 +33,7 @@ use crate::intervals::{INTERVAL_LENGTHS, frames_by_groups};
 use crate::json::{JSON, JSON_MARK};
 use crate::lossy_casts::PRESERVED_CASTS;
 use crate::overflow::OVERFLOW_CHECKS;
-use crate::planner::TypedPlanner;
+use crate::planner::{TypedPlanner, WideTables};
 use crate::set_operations::count_equal_rows;
 use crate::short_circuits::{self, PRESERVED_CASES};
 use crate::table::Table;
@@ -137,6 +137,30 @@ impl Context {
                 return plan;
             }
         }
+    }
+
+    /// See [`TypedPlanner::with_exact_times`].
+    pub(crate) fn with_exact_times(
+        &self,
+        plan: &LogicalPlan,
+        tables: &WideTables,
+        returns_text: bool,
+    ) -> Result<LogicalPlan, Error> {
+        let exact = self
+            .planner
+            .with_exact_times(plan.clone(), tables, returns_text)?;
+
+        // The rule that moves the access to a field towards the scan fails on the renamed columns of such a plan.
+        if exact != *plan {
+            let state = self.session.state_ref();
+            let mut state = state.write();
+            state
+                .config_mut()
+                .options_mut()
+                .optimizer
+                .enable_leaf_expression_pushdown = false;
+        }
+        Ok(exact)
     }
 
     /// Lets a plan return its text that holds times or dates as such.

@@ -258,7 +258,16 @@ async fn start(
     for table in tables {
         context.register(&table.name, Arc::new(table.clone()))?;
     }
-    let mut plan = context.plan(syntax, tables).await?;
+    let plan = context.plan(syntax, tables).await?;
+
+    let wide = tables.iter().map(|table| {
+        (
+            table.name.clone(),
+            Arc::new(table.with_leftovers_of_times()) as _,
+        )
+    });
+    let mut plan =
+        context.with_exact_times(&plan, &wide.collect(), settings.returns_times_as_text)?;
     if settings.returns_typed_times {
         plan = context.with_typed_times(plan, tables).await?;
     }

@@ -355,7 +355,7 @@ fn of_schema(error: &SchemaError, message: String) -> Error {
         }
         None => {
             let mut listed = HashSet::new();
-            names.retain(|name| !name.contains(['(', '[']) && listed.insert(*name));
+            names.retain(|name| !name.contains(['(', '[', '\0']) && listed.insert(*name));
             names.truncate(MAX_LISTED_COLUMNS);
             format!(
                 "text goes in single quotes, grouping keys need --job, and in a stream a new field is `_rest ->> '{}'`; the columns include {}",

@@ -158,7 +158,8 @@ impl EncoderFactory for LosslessEncoders {
     }
 }
 
-fn time_texts(times: &dyn Array) -> Result<ArrayRef, ArrowError> {
+/// Returns dates, times and intervals as the text in which they are printed.
+pub(crate) fn time_texts(times: &dyn Array) -> Result<ArrayRef, ArrowError> {
     // Arrow's own encoder writes its error message in place of a time that is out of range.
     let strict = CastOptions {
         safe: false,

@@ -4,7 +4,9 @@
 mod comparisons;
 mod conversions;
 mod decimals;
+mod exact_times;
 mod keys;
+mod leftovers;
 mod paths;
 mod time_operands;
 mod time_text;
@@ -22,6 +24,7 @@ use datafusion::logical_expr::planner::{
 use datafusion::logical_expr::{Expr, GetFieldAccess, lit};
 use datafusion::sql::sqlparser::ast::BinaryOperator;
 
+pub(crate) use self::leftovers::WideTables;
 use self::value_functions::ValueFunction;
 use crate::observer::Omissions;
 use crate::statement::Conversion;

@@ -34,6 +34,8 @@ pub struct Settings {
     pub settles_types: bool,
     /// Widens a column of microseconds to nanoseconds if a record has a finer time. Default false, which rounds it down.
     pub keeps_nanoseconds: bool,
+    /// Returns a record's times as ISO 8601 text with all their digits, unless they are computed or grouped. Default false.
+    pub returns_times_as_text: bool,
     /// If false, a job's table is its dataset alone, and needs no broker. Default true.
     pub reads_tails: bool,
     /// Gives each tombstone of a topic a row of nulls with its coordinates. Default false.
@@ -67,6 +69,7 @@ impl Settings {
             returns_typed_times: false,
             settles_types: false,
             keeps_nanoseconds: false,
+            returns_times_as_text: false,
             reads_tails: true,
             shows_tombstones: false,
             time_zone: "UTC".to_owned(),

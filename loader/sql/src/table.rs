@@ -12,7 +12,7 @@ mod columns;
 mod data_file;
 mod equalities;
 mod fields;
-mod fine_times;
+pub(crate) mod fine_times;
 mod keys;
 mod local_file;
 mod log;
@@ -48,12 +48,14 @@ use self::fields::RecordFields;
 use self::keys::DirectoryKeys;
 use self::log::RAW_VALUE;
 pub(crate) use self::log::{Log, LogRows};
+pub(crate) use self::merge::spell_times;
 use self::newest::NewestScan;
 pub(crate) use self::newest::NewestValues;
 use self::pruning::Pruner;
 pub(crate) use self::scan::TableScan;
 pub(crate) use self::whole_record::WHOLE_RECORD;
 use crate::error::Error;
+use crate::json::JSON;
 use crate::observer::Omissions;
 use crate::statement::Mentions;
 
@@ -222,6 +224,27 @@ impl Table {
                 .filter(|field| is_wanted(field))
                 .cloned(),
         )))
+    }
+
+    /// Returns the same table with a hidden column for the leftovers of each column whose times may be rounded.
+    pub(crate) fn with_leftovers_of_times(&self) -> Self {
+        let rounded = self.schema.fields().iter().filter(|column| {
+            self.fields.rest.is_some()
+                && fine_times::has_microseconds(column.data_type())
+                && !self.fields.keys_of(column).is_empty()
+        });
+        let hidden = rounded.map(|column| {
+            Arc::new(Field::new(
+                fine_times::leftovers_name(column.name()),
+                JSON,
+                true,
+            ))
+        });
+        let columns = self.schema.fields().iter().cloned().chain(hidden);
+        Self {
+            schema: Arc::new(Schema::new(Vec::from_iter(columns))),
+            ..self.clone()
+        }
     }
 
     /// Learns the types of all values that the statement's scans will read.

@@ -18,7 +18,7 @@ fn assert_rounds(job: &Job) {
         loaded.manifest()["untaken"]["rounded_times"]["time"]["count"],
         1
     );
-    let rows = json_lines(&mut job.sql(&[], "select time, _rest from job"));
+    let rows = json_lines(&mut job.sql(&[], "select time::text as time, _rest from job"));
     let time = rows[0]["time"].as_str().unwrap();
     assert!(
         time.trim_end_matches('Z').ends_with("22:14:15.123456"),
@@ -28,10 +28,20 @@ fn assert_rounds(job: &Job) {
 
     // Only a time with a date has a type of nanoseconds.
     if time.contains('T') {
-        let rounded = job.sql(&[], "select time from job").output().unwrap();
+        let rows = json_lines(&mut job.sql(&[], "select time from job"));
+        let exact = rows[0]["time"].as_str().unwrap();
+        assert_has(exact, "22:14:15.123456789");
+        let statement = format!("select count(*) as n from job where time = '{exact}'");
+        assert_eq!(
+            json_lines(&mut job.sql(&["--no-tail"], &statement))[0]["n"],
+            1
+        );
+
+        let statement = "select max(time) as time from job";
+        let rounded = job.sql(&[], statement).output().unwrap();
         assert_has(&String::from_utf8_lossy(&rounded.stderr), "use --lossless");
 
-        let rows = json_lines(&mut job.sql(&["--lossless"], "select time from job"));
+        let rows = json_lines(&mut job.sql(&["--lossless"], statement));
         assert_has(&rows[0]["time"].to_string(), "22:14:15.123456789");
     }
 }
@@ -88,12 +98,12 @@ fn a_table_rounds_the_times_of_avro_and_of_json_schema() {
 }
 
 #[test]
-fn a_number_of_nanoseconds_is_exact_in_a_lossless_query() {
+fn a_number_of_nanoseconds_is_exact_in_a_query() {
     let broker = OurBroker::holding(&[json!({"ts_ns": NANOS})]);
     let job = initialised(&broker, "t", &[]);
     job.load().expect(0);
 
-    let rows = json_lines(&mut job.sql(&["--lossless"], "select ts_ns from job"));
+    let rows = json_lines(&mut job.sql(&[], "select ts_ns from job"));
     assert_eq!(rows[0]["ts_ns"], FINE);
 }
 

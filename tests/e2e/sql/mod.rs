@@ -10,6 +10,7 @@ mod java_keys;
 mod kills;
 mod live;
 mod local_files;
+mod nanoseconds;
 mod postgres;
 mod prompt;
 mod queries;

@@ -3,7 +3,9 @@
 use std::fs;
 use std::process::Command;
 
-use serde_json::Value;
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use super::{fails, printed, sql};
@@ -24,32 +26,22 @@ const PROTOBUF_LINES: &str = r#"{"key": "YWJjZA==", "parts": ["YWJjZA=="]}
 {"key": "/w==", "parts": [""]}
 "#;
 
-const TRIP: &str = r#"syntax = "proto3";
-    import "google/protobuf/duration.proto";
-    import "google/protobuf/timestamp.proto";
-    enum Mode { WALK = 0; RAIL = 1; }
-    message Leg { google.protobuf.Timestamp ended = 1; google.protobuf.Duration wait = 2; }
-    message Trip {
-        google.protobuf.Timestamp began = 1;
-        repeated Leg legs = 2;
-        Mode mode = 3;
-        map<string, google.protobuf.Duration> delays = 4;
-        map<int32, google.protobuf.Timestamp> stops = 5;
-    }"#;
-const TRIP_LINES: &str = r#"{"began": "2026-05-01T10:00:00.5Z", "mode": "RAIL"}
-{"began": "2026-05-01T10:00:01.123456789Z", "mode": 7, "stops": {"3": "2026-05-01T12:00:00.000000002Z"}, "delays": {"a": "-0.000000001s"}, "legs": [{"ended": "2026-05-01T11:00:00.999999999Z", "wait": "315576000000.000000001s"}, {}]}
-"#;
+/// Returns lines of JSON as a script such as `jq` passes them on, without their white space.
+pub(super) fn rewritten(lines: &str) -> String {
+    let compact = |line: &str| format!("{}\n", line.parse::<Value>().unwrap());
+    lines.lines().map(compact).collect()
+}
 
 /// A broker whose topic `source` has some lines, encoded with one schema.
-struct Scene {
-    broker: OurBroker,
+pub(super) struct Scene {
+    pub(super) broker: OurBroker,
     directory: TempDir,
     format: &'static str,
     schema_flag: String,
 }
 
 impl Scene {
-    fn new(format: &'static str, schema: &str, lines: &str) -> Self {
+    pub(super) fn new(format: &'static str, schema: &str, lines: &str) -> Self {
         let directory = tempfile::tempdir().unwrap();
         let name = if format == "avro" {
             "a.avsc"
@@ -80,29 +72,45 @@ impl Scene {
         command
     }
 
-    fn encode(&self, topic: &str, lines: &str) -> Command {
+    pub(super) fn encode(&self, topic: &str, lines: &str) -> Command {
         let mut command = self.produce(topic, lines);
         command.args([&self.schema_flag, "--framing=bare"]);
         command
     }
 
-    fn sql(&self, statement: &str, flags: &[&str]) -> Command {
+    pub(super) fn sql(&self, statement: &str, flags: &[&str]) -> Command {
         let options = ["--format", self.format, &self.schema_flag, "--framing=bare"];
         sql(&self.broker.address, &[&options, flags].concat(), statement)
     }
 
     /// Returns the rows and the warnings.
-    fn select(&self, columns: &str, flags: &[&str]) -> (String, String) {
+    pub(super) fn select(&self, columns: &str, flags: &[&str]) -> (String, String) {
         printed(self.sql(&format!("select {columns} from source"), flags))
     }
 
-    fn stored(&self, topic: &str) -> Vec<u8> {
+    /// Returns the warnings for a result in any format.
+    pub(super) fn warnings(&self, columns: &str, flags: &[&str]) -> String {
+        let mut command = self.sql(&format!("select {columns} from source"), flags);
+        let output = command.output().unwrap();
+        assert_success(&output);
+        String::from_utf8(output.stderr).unwrap()
+    }
+
+    /// Returns the records of `source` as JSON.
+    fn cat(&self, flags: &[&str]) -> String {
+        let mut command = logferry();
+        command.args(["cat", "source", "-ojson", "--brokers", &self.broker.address]);
+        command.args(flags);
+        printed(command).0
+    }
+
+    pub(super) fn stored(&self, topic: &str) -> Vec<u8> {
         let arguments = ["cat", topic, "--brokers", &self.broker.address];
         logferry().args(arguments).output().unwrap().stdout
     }
 
     /// Checks that the plain output is refused before anything is sent, and that the refusal's advice gives the same records.
-    fn replays_only_exactly(&self, columns: &str, inexact_column: &str) {
+    pub(super) fn replays_only_exactly(&self, columns: &str, inexact_column: &str) {
         let (inexact, warning) = self.select(columns, &[]);
         assert_has(&warning, inexact_column);
         assert_has(&warning, "--lossless");
@@ -132,6 +140,10 @@ fn bytes_pass_through_sql_exactly_or_not_at_all() {
         assert_has(&scene.select("parts", &[]).1, "`parts`");
         assert_eq!(scene.select("_value as value, _offset", &[]).1, "");
 
+        let as_csv = scene.select("key", &["--output=csv"]);
+        assert_has(&as_csv.1, "--output json --lossless");
+        assert_eq!(scene.warnings("key", &["--output=parquet"]), "");
+
         let as_csv = scene.sql("select key from source", &["--lossless", "--output=csv"]);
         fails(as_csv, 2, &["--output json"]);
 
@@ -149,9 +161,7 @@ fn bytes_without_the_mark_are_refused_if_any_is_binary() {
         let scene = Scene::new(format, schema, lines);
         let through_a_script = |flags: &[&str]| -> String {
             let statement = format!("select {columns} from source order by _offset desc");
-            let rows = printed(scene.sql(&statement, flags)).0;
-            let rewritten = |row: &str| format!("{}\n", row.parse::<Value>().unwrap());
-            rows.lines().map(rewritten).collect()
+            rewritten(&printed(scene.sql(&statement, flags)).0)
         };
 
         let refused = scene.encode("refused", &through_a_script(&[]));
@@ -167,46 +177,14 @@ fn bytes_without_the_mark_are_refused_if_any_is_binary() {
 }
 
 #[test]
-fn every_format_for_programs_warns_of_its_inexact_values() {
-    let warning = |scene: &Scene, column: &str, flags: &[&str]| {
-        let mut command = scene.sql(&format!("select {column} from source"), flags);
-        let output = command.output().unwrap();
-        assert_success(&output);
-        String::from_utf8(output.stderr).unwrap()
-    };
-
-    let bytes = Scene::new("protobuf", PROTOBUF, PROTOBUF_LINES);
-    assert_has(
-        &warning(&bytes, "key", &["--output=csv"]),
-        "--output json --lossless",
-    );
-    assert_eq!(warning(&bytes, "key", &["--output=parquet"]), "");
-
-    let times = Scene::new("protobuf", TRIP, TRIP_LINES);
-    for output in ["--output=csv", "--output=arrow", "--output=parquet"] {
-        assert_has(&warning(&times, "began", &[output]), "`began` are rounded");
-    }
-    assert_eq!(
-        warning(&times, "began", &["--output=parquet", "--lossless"]),
-        ""
-    );
-}
-
-#[test]
 fn a_replay_is_encoded_exactly_if_cat_has_decoded_it() {
     let scene = Scene::new("protobuf", PROTOBUF, PROTOBUF_LINES);
-    let cat = |topic: &str, flags: &[&str]| {
-        let mut command = logferry();
-        command.args(["cat", topic, "-ojson", "--brokers", &scene.broker.address]);
-        command.args(flags);
-        printed(command).0
-    };
     let replay = |mut command: Command| {
         command.arg("--format=records");
         command
     };
 
-    let decoded = cat("source", &[&scene.schema_flag, "--framing=bare"]);
+    let decoded = scene.cat(&[&scene.schema_flag, "--framing=bare"]);
     fails(
         replay(scene.produce("as_json", &decoded)),
         65,
@@ -215,7 +193,7 @@ fn a_replay_is_encoded_exactly_if_cat_has_decoded_it() {
     printed(replay(scene.encode("again", &decoded)));
     assert_eq!(scene.stored("again"), scene.stored("source"));
 
-    let encoded = cat("source", &["--from=1"]);
+    let encoded = scene.cat(&["--from=1"]);
     fails(
         replay(scene.encode("twice", &encoded)),
         65,
@@ -235,30 +213,33 @@ fn a_field_of_bytes_can_be_the_key() {
 }
 
 #[test]
-fn a_uuid_that_is_read_as_base64_is_named() {
+fn an_id_in_a_field_of_bytes_is_not_taken_for_base64() {
     let schema = r#"syntax = "proto3"; message Login { bytes key = 1; string name = 2; }"#;
-    let scene = Scene::new("protobuf", schema, "{}\n");
-    let warning = |field: &str| {
-        let line = format!("{{\"{field}\": \"cfcd2084-95d5-65ef-66e7-dff9f98764da\"}}\n");
-        printed(scene.encode(field, &line)).1
-    };
+    let digest = "cfcd208495d565ef66e7dff9f98764da";
+    for id in [digest, "cfcd2084-95d5-65ef-66e7-dff9f98764da"] {
+        let line = json!({"key": STANDARD.encode(id), "name": id});
+        let scene = Scene::new("protobuf", schema, &format!("{line}\n"));
+        let replay = |topic: &str, flags: &[&str]| {
+            scene.encode(topic, &rewritten(&scene.select("key, name", flags).0))
+        };
 
-    assert_has(&warning("key"), "looks like text");
-    assert!(!warning("name").contains("warning"));
-}
+        fails(replay("refused", &[]), 65, &["line 1", id, "--lossless"]);
+        assert_eq!(scene.stored("refused"), b"");
 
-#[test]
-fn a_stream_into_a_topic_keeps_nanoseconds_or_warns() {
-    let scene = Scene::new("protobuf", TRIP, TRIP_LINES);
-    let write = |topic: &str, flags: &[&str]| {
-        scene.broker.create_topic(topic, 1, &[]);
-        let flags = [&["--follow", "--once", "--into", topic], flags].concat();
-        let warning = scene.select("began", &flags).1;
-        (String::from_utf8(scene.stored(topic)).unwrap(), warning)
-    };
+        printed(replay("again", &["--lossless"]));
+        assert_eq!(scene.stored("again"), scene.stored("source"));
+    }
 
-    assert_has(&write("rounded", &[]).1, "`began` are rounded");
-    assert_has(&write("exact", &["--lossless"]).0, "01.123456789Z");
+    // The base64 of these bytes looks like a digest.
+    let line = json!({"key": {"$base64": digest}});
+    let scene = Scene::new("protobuf", schema, &format!("{line}\n"));
+    let decoded = scene.cat(&[&scene.schema_flag, "--framing=bare"]);
+    assert_has(&decoded, digest);
+
+    let mut replay = scene.encode("again", &decoded);
+    replay.arg("--format=records");
+    printed(replay);
+    assert_eq!(scene.stored("again"), scene.stored("source"));
 }
 
 #[test]
@@ -273,36 +254,6 @@ fn bytes_as_text_can_still_be_sent_as_text() {
 
     let with_text = Scene::new("protobuf", &PROTOBUF.replace("bytes", "string"), &lines);
     assert_eq!(with_text.select("key", &[]).0, "{\"key\":\"abcd\"}\n");
-}
-
-#[test]
-fn nanoseconds_durations_and_unnamed_enum_values_pass_through_sql() {
-    let scene = Scene::new("protobuf", TRIP, TRIP_LINES);
-    scene.replays_only_exactly("began, legs, mode, delays, stops", "`began`");
-
-    assert_has(&scene.select("legs as renamed", &[]).1, "`renamed`");
-    assert_has(&scene.select("stops", &[]).1, "`stops`");
-    assert_eq!(scene.select("date_trunc('hour', began) as hour", &[]).1, "");
-    let exact_row = scene.sql("select began from source where mode = 'RAIL'", &[]);
-    assert_eq!(printed(exact_row).1, "");
-
-    let (followed, warning) = scene.select(
-        "began, legs, mode, delays, stops",
-        &["--lossless", "--follow", "--once"],
-    );
-    assert_eq!(warning, "");
-    printed(scene.encode("followed", &followed));
-    assert_eq!(scene.stored("followed"), scene.stored("source"));
-}
-
-#[test]
-fn nanoseconds_beside_a_time_of_the_year_one_are_refused() {
-    let lines = format!("{TRIP_LINES}{{\"began\": \"0001-01-01T00:00:00Z\"}}\n");
-    let scene = Scene::new("protobuf", TRIP, &lines);
-
-    assert_has(&scene.select("began", &[]).0, "0001-01-01T00:00:00Z");
-    let exact = scene.sql("select began from source", &["--lossless"]);
-    fails(exact, 2, &["1678 to 2261", "logferry cat"]);
 }
 
 #[test]

@@ -104,19 +104,26 @@ impl FollowedStatement {
         let mut tables: Vec<(Table, Arc<InputTable>)> = Vec::new();
         for name in context.table_names(&syntax)? {
             let table = catalog.open(&name).await?.for_stream();
-            let input = Arc::new(InputTable::new(&table.schema));
-            context.register(&name, Arc::<InputTable>::clone(&input))?;
+            let input = Arc::new(InputTable::new(&table.with_leftovers_of_times().schema));
+            context.register(&name, Arc::new(input.view(&table.schema)))?;
             tables.push((table, input));
         }
         let all = Vec::from_iter(tables.iter().map(|(table, _)| table.clone()));
         let plan = context.plan(&syntax, &all).await?;
         pitfalls::warn_of_columns(&plan, all.iter())?;
+        let wide = tables
+            .iter()
+            .map(|(table, input)| (table.name.clone(), Arc::clone(input) as _));
+        let plan =
+            context.with_exact_times(&plan, &wide.collect(), engine.returns_times_as_text)?;
         let first = shape::first_table(&plan).ok_or_else(shape::no_stream)?;
         tables.sort_by_key(|(table, _)| table.name != first);
         let used = shape::used_columns(&plan)?;
         let (mut sources, mut lookups) = (Vec::new(), Vec::new());
         for (table, input) in tables {
-            let columns = table.columns_where(|field| used.contains(field.name()));
+            let columns = table
+                .with_leftovers_of_times()
+                .columns_where(|field| used.contains(field.name()));
             if table.name == first && !table.is_newest_only && table.file_rows.is_none() {
                 sources.push(Source::open(&table, columns, input, (engine, settings), 0).await?);
             } else if table.is_newest_only || !table.is_topic() || table.is_compacted().await? {

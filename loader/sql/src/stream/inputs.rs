@@ -25,14 +25,22 @@ use crate::statement::WINDOW_BOUNDS;
 #[derive(Debug)]
 pub(super) struct InputTable {
     schema: SchemaRef,
-    rows: Mutex<Vec<HeldRows>>,
+    rows: Arc<Mutex<Vec<HeldRows>>>,
 }
 
 impl InputTable {
     pub(super) fn new(schema: &SchemaRef) -> Self {
         Self {
             schema: Arc::clone(schema),
-            rows: Mutex::default(),
+            rows: Arc::default(),
+        }
+    }
+
+    /// Returns a table with only some of the columns, which always has the same rows.
+    pub(super) fn view(&self, schema: &SchemaRef) -> Self {
+        Self {
+            schema: Arc::clone(schema),
+            rows: Arc::clone(&self.rows),
         }
     }
 

@@ -22,6 +22,7 @@ use crate::error::Error;
 use crate::now_ms;
 use crate::rows::take_rows;
 use crate::settings::{FollowSettings, Settings};
+use crate::table::fine_times::owner_of_leftovers;
 use crate::table::{Log, LogRows, Table};
 
 /// Replaces a job's window of event times, which moves with the clock, so that a restart gets the same rows.
@@ -150,7 +151,7 @@ impl Source {
 
     /// Makes late rows whole.
     pub(super) fn read_all_columns(&mut self) {
-        self.decoded = Arc::clone(&self.table.schema);
+        self.decoded = self.table.with_leftovers_of_times().schema;
     }
 
     pub(super) fn positions(&self) -> Vec<PartitionCheckpoint> {
@@ -236,9 +237,16 @@ impl Source {
             .panes
             .add(&rows, &classes.held, schedule, self.margin_ms > 0)?;
         self.reserve(bytes, memory)?;
-        Ok((!late.is_empty())
-            .then(|| take_rows(&read.rows, classes.late.into_iter()))
-            .transpose()?)
+        if late.is_empty() {
+            return Ok(None);
+        }
+
+        let columns = read.rows.schema_ref().fields().iter().enumerate();
+        let visible = columns.filter(|(_, column)| owner_of_leftovers(column.name()).is_none());
+        let rows = read
+            .rows
+            .project(&Vec::from_iter(visible.map(|(at, _)| at)))?;
+        Ok(Some(take_rows(&rows, classes.late.into_iter())?))
     }
 
     fn reserve(&mut self, bytes: usize, memory: &MemoryReservation) -> Result<(), Error> {

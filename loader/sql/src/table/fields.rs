@@ -10,8 +10,8 @@ use std::sync::Arc;
 
 use broker_common::sync::Mutex;
 use datafusion::arrow::array::{
-    Array as _, ArrayRef, AsArray as _, RecordBatch, RecordBatchOptions, StringArray,
-    new_null_array,
+    Array as _, ArrayRef, AsArray as _, LargeStringArray, RecordBatch, RecordBatchOptions,
+    StringArray, new_null_array,
 };
 use datafusion::arrow::datatypes::{DataType, Field, Schema, SchemaRef};
 use datafusion::arrow::error::ArrowError;
@@ -53,6 +53,22 @@ pub(crate) struct RecordFields {
 
 fn root(path: &str) -> &str {
     path.split('.').next().unwrap_or(path)
+}
+
+/// Returns for each of the `rows` the JSON that the rest column has under one of these keys.
+fn leftovers<'a>(
+    rest: Option<&'a StringArray>,
+    keys: &[String],
+    rows: usize,
+) -> Vec<Option<&'a str>> {
+    let leftover = |row| {
+        let rest = rest.filter(|rest| rest.is_valid(row))?.value(row);
+        keys.iter().find_map(|key| match lookup(rest, key) {
+            FieldLookup::Found(json) if json != "null" => Some(json),
+            _ => None,
+        })
+    };
+    (0..rows).map(leftover).collect()
 }
 
 /// Returns the columns that hold a field which a struct of the statement lacks, with their paths.
@@ -154,6 +170,7 @@ impl RecordFields {
     pub(super) fn keys_of<'a>(&'a self, column: &'a Field) -> &'a [String] {
         match self.keys.get(column.name()) {
             Some(keys) => keys,
+            None if fine_times::owner_of_leftovers(column.name()).is_some() => &[],
             None if self.stored.fields().find(column.name()).is_none() => {
                 std::slice::from_ref(column.name())
             }
@@ -252,6 +269,11 @@ impl RecordFields {
                 {
                     layout.render(inputs)
                 }
+                rest if let Some(owner) = fine_times::owner_of_leftovers(column.name()) => {
+                    let keys = self.keys.get(owner).map_or_default(Vec::as_slice);
+                    let leftovers = leftovers(rest, keys, inputs.num_rows());
+                    Ok(Arc::new(LargeStringArray::from(leftovers)) as ArrayRef)
+                }
                 Some(rest) if self.is_rest(column) => self.with_sought_fields(rest.clone(), inputs),
                 Some(rest) if self.is_renamed(column) => self.column(
                     column,
@@ -310,15 +332,8 @@ impl RecordFields {
         if stored.data_type() == wanted && (rest.is_none() || keys.is_empty()) {
             return Ok(stored);
         }
-        let leftover = |row| {
-            let rest = rest.filter(|rest| rest.is_valid(row))?.value(row);
-            keys.iter().find_map(|key| match lookup(rest, key) {
-                FieldLookup::Found(json) if json != "null" => Some(json),
-                _ => None,
-            })
-        };
         let (leftovers, all) = (
-            Vec::from_iter((0..inputs.num_rows()).map(leftover)),
+            leftovers(rest, keys, inputs.num_rows()),
             self.mentions.selection(),
         );
         let (selection, mut merge, mut widening) =

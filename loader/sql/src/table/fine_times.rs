@@ -1,9 +1,12 @@
 //! Times that are finer than their column of microseconds. The rest column has their exact text.
 
+use std::borrow::Cow;
 use std::iter::repeat;
 use std::sync::Arc;
 
-use datafusion::arrow::array::{Array as _, ArrayRef, Int64Array, TimestampMicrosecondArray};
+use datafusion::arrow::array::{
+    Array as _, ArrayRef, AsArray as _, Int64Array, StringArray, TimestampMicrosecondArray,
+};
 use datafusion::arrow::compute::cast;
 use datafusion::arrow::compute::kernels::cast_utils::parse_decimal;
 use datafusion::arrow::datatypes::{
@@ -13,26 +16,55 @@ use datafusion::arrow::error::ArrowError;
 use datafusion::error::DataFusionError;
 
 use crate::error::Error;
+use crate::json;
 
-/// Returns the same type with nanoseconds in place of microseconds, at any depth.
-pub(super) fn in_nanoseconds(known: &DataType) -> DataType {
-    let finer = |field: &FieldRef| {
-        let data_type = in_nanoseconds(field.data_type());
+/// Ends the name of a hidden column that has another column's leftovers as JSON.
+const LEFTOVERS_SUFFIX: &str = "\0leftovers";
+
+/// Returns the name of the hidden column with the leftovers of `column`.
+pub(crate) fn leftovers_name(column: &str) -> String {
+    format!("{column}{LEFTOVERS_SUFFIX}")
+}
+
+/// Returns the column whose leftovers a column of this name has, if it is such a hidden one.
+pub(crate) fn owner_of_leftovers(name: &str) -> Option<&str> {
+    name.strip_suffix(LEFTOVERS_SUFFIX)
+}
+
+/// Returns true if a type has times in microseconds, at any depth.
+pub(crate) fn has_microseconds(known: &DataType) -> bool {
+    as_text(known) != *known
+}
+
+/// Returns the same type with nanoseconds in place of microseconds.
+pub(crate) fn in_nanoseconds(known: &DataType) -> DataType {
+    replace_microseconds(known, |zone| {
+        DataType::Timestamp(TimeUnit::Nanosecond, zone)
+    })
+}
+
+/// Returns the same type with text in place of the times in microseconds.
+pub(crate) fn as_text(known: &DataType) -> DataType {
+    replace_microseconds(known, |_| DataType::Utf8)
+}
+
+/// Replaces the times in microseconds, at any depth, by the type that `for_zone` returns.
+fn replace_microseconds(known: &DataType, for_zone: fn(Option<Arc<str>>) -> DataType) -> DataType {
+    let inner = |field: &FieldRef| {
+        let data_type = replace_microseconds(field.data_type(), for_zone);
         Arc::new(field.as_ref().clone().with_data_type(data_type))
     };
     match known {
-        DataType::Timestamp(TimeUnit::Microsecond, zone) => {
-            DataType::Timestamp(TimeUnit::Nanosecond, zone.clone())
-        }
-        DataType::List(element) => DataType::List(finer(element)),
-        DataType::Map(entries, is_sorted) => DataType::Map(finer(entries), *is_sorted),
-        DataType::Struct(fields) => DataType::Struct(fields.iter().map(finer).collect()),
+        DataType::Timestamp(TimeUnit::Microsecond, zone) => for_zone(zone.clone()),
+        DataType::List(element) => DataType::List(inner(element)),
+        DataType::Map(entries, is_sorted) => DataType::Map(inner(entries), *is_sorted),
+        DataType::Struct(fields) => DataType::Struct(fields.iter().map(inner).collect()),
         other => other.clone(),
     }
 }
 
 /// Returns the nanoseconds that a time has beyond its stored `micros`, or `None` if its JSON does not show them.
-pub(super) fn lost_nanos(json: &str, micros: i64) -> Option<i64> {
+pub(crate) fn lost_nanos(json: &str, micros: i64) -> Option<i64> {
     let text = json.trim_matches('"');
 
     // A number has the unit in which it agrees with the stored time.
@@ -83,9 +115,55 @@ pub(super) fn exact(
     cast(&nanos, wanted)
 }
 
+/// Returns the `stored` times as text, each with the nanoseconds that it has `lost`. Unlike [`exact`], it takes any year.
+pub(super) fn texts(
+    stored: &TimestampMicrosecondArray,
+    lost: &[Option<i64>],
+) -> Result<ArrayRef, ArrowError> {
+    let rounded = json::time_texts(stored)?;
+    if lost.iter().flatten().all(|nanos| *nanos == 0) {
+        return Ok(rounded);
+    }
+
+    let rows = rounded.as_string::<i32>().iter().zip(stored).zip(lost);
+    let exact = rows.map(|((text, micros), lost)| match lost {
+        None | Some(0) => text.map(Cow::Borrowed),
+        Some(lost) => {
+            with_fraction(text?, micros?.rem_euclid(1_000_000) * 1_000 + lost).map(Cow::Owned)
+        }
+    });
+    Ok(Arc::new(StringArray::from_iter(exact)))
+}
+
+/// Gives a time in ISO 8601 another fraction of a second.
+fn with_fraction(time: &str, nanos: i64) -> Option<String> {
+    let (seconds, rest) = time.split_at_checked(time.find('T')? + "Thh:mm:ss".len())?;
+    let offset = rest.trim_start_matches(|next: char| next == '.' || next.is_ascii_digit());
+    Some(format!("{seconds}.{nanos:09}{offset}"))
+}
+
 #[cfg(test)]
 mod tests {
-    use super::lost_nanos;
+    use super::*;
+
+    #[test]
+    fn a_text_has_its_nanoseconds_in_any_year_and_zone() {
+        let last_of_9999 = 253_402_300_799_999_999;
+        let stored = [Some(0), Some(500_000), Some(-1), Some(last_of_9999), None];
+        let stored = TimestampMicrosecondArray::from_iter(stored).with_timezone("-05:00");
+
+        let texts = texts(&stored, &[Some(1), Some(0), Some(999), Some(999), Some(0)]).unwrap();
+        assert_eq!(
+            Vec::from_iter(texts.as_string::<i32>()),
+            [
+                Some("1969-12-31T19:00:00.000000001-05:00"),
+                Some("1969-12-31T19:00:00.500-05:00"),
+                Some("1969-12-31T18:59:59.999999999-05:00"),
+                Some("9999-12-31T18:59:59.999999999-05:00"),
+                None
+            ]
+        );
+    }
 
     #[test]
     fn lost_nanoseconds_are_found_in_any_unit_and_layout() {

@@ -20,7 +20,7 @@ use loader_rows::merge::merged_json;
 
 use super::fine_times;
 use crate::json::{self, JSON};
-use crate::statement::Selection;
+use crate::statement::{Mentions, Selection};
 
 /// The JSON of each row's leftover, unless it has none or that is null.
 type Leftovers<'a> = [Option<&'a str>];
@@ -31,6 +31,24 @@ pub(super) struct ColumnMerge {
     pub(super) misfits: u64,
     /// The stored times that were rounded to microseconds, although a leftover has their exact text.
     pub(super) rounded_times: Vec<i64>,
+    /// True if the values were merged before, and only their times are still to become text.
+    is_spelling_times: bool,
+}
+
+/// Turns the times among merged `values` into text with all their digits. `wanted` is the type for that, from
+/// [`fine_times::as_text`]. Also returns the number of times whose leftovers do not show their nanoseconds.
+pub(crate) fn spell_times(
+    values: &ArrayRef,
+    leftovers: &Leftovers<'_>,
+    wanted: &DataType,
+) -> Result<(ArrayRef, usize), ArrowError> {
+    let mut merge = ColumnMerge {
+        is_spelling_times: true,
+        ..ColumnMerge::default()
+    };
+    let all = Mentions::of_all_columns();
+    let texts = merge.merge(values, leftovers, wanted, all.selection())?;
+    Ok((texts, merge.rounded_times.len()))
 }
 
 impl ColumnMerge {
@@ -42,8 +60,15 @@ impl ColumnMerge {
         wanted: &DataType,
         selection: Selection<'_>,
     ) -> Result<ArrayRef, ArrowError> {
-        if stored.data_type() == wanted && leftovers.iter().all(Option::is_none) {
+        if stored.data_type() == wanted
+            && (self.is_spelling_times || leftovers.iter().all(Option::is_none))
+        {
             return Ok(Arc::clone(stored));
+        }
+        if self.is_spelling_times
+            && let Some(times) = stored.as_primitive_opt()
+        {
+            return self.times(times, leftovers, wanted);
         }
         if stored.data_type().is_null() {
             return self.merge(
@@ -250,7 +275,7 @@ impl ColumnMerge {
         leftovers: &Leftovers<'_>,
         wanted: &DataType,
     ) -> Result<ArrayRef, ArrowError> {
-        let keeps_nanos = matches!(wanted, Timestamp(Nanosecond, _));
+        let keeps_nanos = self.is_spelling_times || matches!(wanted, Timestamp(Nanosecond, _));
 
         let mut lost = Vec::with_capacity(stored.len());
         for (time, json) in stored.iter().zip(leftovers) {
@@ -264,9 +289,10 @@ impl ColumnMerge {
             lost.push(nanos);
         }
 
-        match keeps_nanos {
-            true => fine_times::exact(stored, &lost, wanted),
-            false => cast(stored, wanted),
+        match wanted {
+            _ if self.is_spelling_times => fine_times::texts(stored, &lost),
+            Timestamp(Nanosecond, _) => fine_times::exact(stored, &lost, wanted),
+            _ => cast(stored, wanted),
         }
     }
 

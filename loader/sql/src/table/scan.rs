@@ -23,7 +23,7 @@ use loader_dataset::plan::TaskRange;
 use super::archive::Archive;
 use super::data_file::DataFile;
 use super::pruning::Pruner;
-use super::{Batches, Log, Table, columns, keys};
+use super::{Batches, Log, Table, columns, fine_times, keys};
 use crate::error::Error;
 
 /// The bytes that each thread fetches ahead, and decodes at once.
@@ -101,16 +101,20 @@ impl TableScan {
                 || "those runs had no column for them, and no rest column".to_owned(),
             );
         }
-        let inputs = table.fields.inputs(&columns, !has_fixed_types);
 
-        // Only the rest column would show which times the loads have rounded.
-        if has_fixed_types
-            && !files.is_empty()
-            && let Some(archive) = &table.archive
-            && keys.any(|key| archive.has_rounded_times(key))
-        {
+        // Only the rest column shows which times the loads have rounded.
+        let has_rounded_times = table.archive.as_ref().is_some_and(|archive| {
+            !files.is_empty() && keys.any(|key| archive.has_rounded_times(key))
+        });
+        let wants_leftovers = columns
+            .fields()
+            .iter()
+            .any(|column| fine_times::owner_of_leftovers(column.name()).is_some());
+        let reads_rest = !has_fixed_types || (has_rounded_times && wants_leftovers);
+        if has_rounded_times && !reads_rest {
             table.omissions.rounded_times.lock().add_unknown();
         }
+        let inputs = table.fields.inputs(&columns, reads_rest);
 
         let ranges = match &table.log {
             Some(log) => log.matching_ranges(&pruner).await?,

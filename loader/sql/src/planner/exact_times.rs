@@ -1,0 +1,189 @@
+//! Gives a time that its column has rounded to microseconds its nanoseconds back, where it is printed, sorted, or compared
+//! with a constant that has them too.
+//!
+//! The column keeps its type, because a type of nanoseconds cannot hold the years 1 and 9999, which often stand for "none".
+
+use std::sync::Arc;
+
+use datafusion::arrow::array::{ArrayRef, AsArray as _, Int64Array};
+use datafusion::arrow::compute::cast;
+use datafusion::arrow::datatypes::{DataType, Int64Type, TimeUnit};
+use datafusion::common::tree_node::{Transformed, TreeNode as _};
+use datafusion::common::{DFSchema, ScalarValue};
+use datafusion::error::Result as EngineResult;
+use datafusion::logical_expr::{BinaryExpr, Expr, ExprSchemable as _, LogicalPlan, Operator, lit};
+use loader_rows::decode::IsoTime;
+
+use super::TypedPlanner;
+use super::leftovers::{Carrier, WideTables, columns_of, leftovers_of, select};
+use crate::array_function::ArrayFunction;
+use crate::error::Error;
+use crate::expressions::{self, text_of};
+use crate::table::{fine_times, spell_times};
+
+impl TypedPlanner {
+    /// Makes a plan's comparisons exact. With `returns_text`, the times that it only selects become text with all their digits.
+    pub(crate) fn with_exact_times(
+        &self,
+        plan: LogicalPlan,
+        tables: &WideTables,
+        returns_text: bool,
+    ) -> Result<LogicalPlan, Error> {
+        let mut has_fine_constant = false;
+        expressions::for_each(&plan, |part| has_fine_constant |= is_fine_time(part))?;
+        let mut outputs = plan.schema().fields().iter();
+        let prints_times =
+            returns_text && outputs.any(|field| fine_times::has_microseconds(field.data_type()));
+
+        Ok(match has_fine_constant || prints_times {
+            true => self.make_exact(plan, tables, prints_times)?,
+            false => plan,
+        })
+    }
+
+    fn make_exact(
+        &self,
+        plan: LogicalPlan,
+        tables: &WideTables,
+        prints_times: bool,
+    ) -> EngineResult<LogicalPlan> {
+        // A stream finds its limit only at the top of its plan.
+        if let LogicalPlan::Limit(_) = plan {
+            let below = |input| {
+                self.make_exact(input, tables, prints_times)
+                    .map(Transformed::yes)
+            };
+            return Ok(plan.map_children(below)?.data);
+        }
+
+        let mut columns = columns_of(plan.schema());
+        let plan = Carrier {
+            tables,
+            rewrite: compare_exactly,
+        }
+        .carry(plan)?
+        .data;
+        if plan.schema().fields().len() == columns.len() {
+            return Ok(plan);
+        }
+
+        for column in columns.iter_mut().filter(|_| prints_times) {
+            if let Some(leftovers) = leftovers_of(column, plan.schema()) {
+                let (table, name) = column.qualified_name();
+                *column = self
+                    .as_text(column.clone(), leftovers)
+                    .alias_qualified(table, name);
+            }
+        }
+        select(plan, columns)
+    }
+
+    fn as_text(&self, value: Expr, leftovers: Expr) -> Expr {
+        let omissions = Arc::clone(&self.omissions);
+        let spell = move |[values, leftovers]: [ArrayRef; 2], wanted: &DataType| {
+            let leftovers = Vec::from_iter(leftovers.as_string::<i64>());
+            let (texts, rounded) = spell_times(&values, &leftovers, wanted)?;
+            let kind = "times that are rounded to microseconds";
+            omissions.note("the statement", kind, rounded as u64, || {
+                "the rest column has them as they were written".to_owned()
+            });
+            Ok(texts)
+        };
+        ArrayFunction::generic("times_as_text", fine_times::as_text).call([value, leftovers], spell)
+    }
+}
+
+fn is_fine_time(part: &Expr) -> bool {
+    let time = text_of(part).and_then(IsoTime::parse);
+    time.is_some_and(|time| time.nanos % 1_000 != 0)
+}
+
+/// Returns true for a value in nanoseconds that comes from a constant with such digits.
+fn is_fine_bound(bound: &Expr, input: &DFSchema) -> bool {
+    matches!(bound.exists(|part| Ok(is_fine_time(part))), Ok(true))
+        && matches!(
+            bound.get_type(input),
+            Ok(DataType::Timestamp(TimeUnit::Nanosecond, _))
+        )
+}
+
+fn compare_exactly(node: LogicalPlan) -> EngineResult<Transformed<LogicalPlan>> {
+    let compared = expressions::rewrite_node(node, |test, input| Ok(exact_test(test, input)))?;
+    Ok(compared.update_data(with_ties_broken))
+}
+
+/// Orders the rows that a sort finds equal by the nanoseconds of its keys.
+fn with_ties_broken(mut node: LogicalPlan) -> LogicalPlan {
+    if let LogicalPlan::Sort(sort) = &mut node {
+        let input = sort.input.schema();
+        let finer_keys = sort.expr.iter().filter_map(|key| {
+            let leftovers = leftovers_of_time(&key.expr, input)?;
+            Some(key.with_expr(in_nanoseconds(key.expr.clone(), leftovers)))
+        });
+        sort.expr.extend(Vec::from_iter(finer_keys));
+    }
+    node
+}
+
+/// Returns the leftovers of a value that is a single time.
+fn leftovers_of_time(value: &Expr, input: &DFSchema) -> Option<Expr> {
+    let is_time = matches!(value.get_type(input), Ok(DataType::Timestamp(..)));
+    leftovers_of(value, input).filter(|_| is_time)
+}
+
+/// Lets a comparison with a fine constant see the nanoseconds of the other operand.
+fn exact_test(mut test: Expr, input: &DFSchema) -> Transformed<Expr> {
+    let is_fine = |bound: &Expr| is_fine_bound(bound, input);
+    let (time, bound) = match &mut test {
+        Expr::BinaryExpr(BinaryExpr { left, op, right }) => match op.swap() {
+            Some(_) if is_fine(right) => (left, Some((*op, *right.clone()))),
+            Some(swapped) if is_fine(left) => (right, Some((swapped, *left.clone()))),
+            _ => return Transformed::no(test),
+        },
+        Expr::InList(list) if list.list.iter().any(is_fine) => (&mut list.expr, None),
+        _ => return Transformed::no(test),
+    };
+    let Some(leftovers) = leftovers_of_time(time, input) else {
+        return Transformed::no(test);
+    };
+
+    let rounded = Expr::clone(time);
+    **time = in_nanoseconds(rounded.clone(), leftovers);
+
+    // These conditions follow from the exact one. Unlike it, they let a scan skip files.
+    if let Some((operator, bound)) = bound {
+        if matches!(operator, Operator::Eq | Operator::Lt | Operator::LtEq) {
+            test = rounded.clone().lt_eq(bound.clone()).and(test);
+        }
+        if matches!(operator, Operator::Eq | Operator::Gt | Operator::GtEq) {
+            let microsecond = lit(ScalarValue::DurationNanosecond(Some(1_000)));
+            test = rounded.gt(bound - microsecond).and(test);
+        }
+    }
+    Transformed::yes(test)
+}
+
+/// A time outside the range of nanoseconds becomes the first or the last in that range, which compares alike.
+fn in_nanoseconds(time: Expr, leftovers: Expr) -> Expr {
+    let widen = |[times, leftovers]: [ArrayRef; 2], wanted: &DataType| {
+        if times.data_type() == wanted {
+            return Ok(times);
+        }
+
+        let micros = cast(&times, &DataType::Int64)?;
+        let rows = micros.as_primitive::<Int64Type>().iter();
+        let nanos = rows
+            .zip(leftovers.as_string::<i64>())
+            .map(|(micros, json)| {
+                let lost = json.and_then(|json| fine_times::lost_nanos(json, micros?));
+                Some(
+                    micros?
+                        .saturating_mul(1_000)
+                        .saturating_add(lost.unwrap_or(0)),
+                )
+            });
+        Ok(cast(&Int64Array::from_iter(nanos), wanted)?)
+    };
+    ArrayFunction::generic("in_nanoseconds", fine_times::in_nanoseconds)
+        .call([time, leftovers], widen)
+}
