@@ -12,7 +12,8 @@ use uuid::Uuid;
 use super::Encoder;
 use super::input::BadLine;
 
-/// From object ids of 12 bytes to SHA-512. The base64 of random bytes looks like the shortest once in 10^14 values.
+/// The numbers of hexadecimal digits, from an object id of 12 bytes to SHA-512.
+/// The base64 of random bytes looks like the shortest once in 10^14 values.
 const DIGEST_LENGTHS: RangeInclusive<usize> = 24..=128;
 
 /// Checks a line of JSON against the value that `encoder` has made of it.

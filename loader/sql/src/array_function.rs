@@ -43,7 +43,7 @@ impl ArrayFunction {
     }
 
     /// Returns a function whose type follows from that of its first argument, which the analyser may still change.
-    pub(crate) fn generic(name: &str, result: fn(&DataType) -> DataType) -> Self {
+    pub(crate) fn typed_by_argument(name: &str, result: fn(&DataType) -> DataType) -> Self {
         Self {
             name: name.to_owned(),
             result: ResultType::OfFirstArgument(result),

@@ -33,8 +33,9 @@ use crate::intervals::{INTERVAL_LENGTHS, frames_by_groups};
 use crate::json::{JSON, JSON_MARK};
 use crate::lossy_casts::PRESERVED_CASTS;
 use crate::overflow::OVERFLOW_CHECKS;
-use crate::planner::{TypedPlanner, WideTables};
+use crate::planner::TypedPlanner;
 use crate::set_operations::count_equal_rows;
+use crate::settings::Settings;
 use crate::short_circuits::{self, PRESERVED_CASES};
 use crate::table::Table;
 use crate::times::TIME_OPERATIONS;
@@ -139,18 +140,20 @@ impl Context {
         }
     }
 
-    /// See [`TypedPlanner::with_exact_times`].
+    /// Lets a plan see the nanoseconds of rounded times. `tables` has each table's name and its rows with their leftovers.
     pub(crate) fn with_exact_times(
         &self,
         plan: &LogicalPlan,
-        tables: &WideTables,
-        returns_text: bool,
+        tables: impl Iterator<Item = (String, Arc<dyn TableProvider>)>,
+        settings: &Settings,
     ) -> Result<LogicalPlan, Error> {
+        // The search for times in text would mistake this text for that of a field.
+        let returns_text = settings.returns_times_as_text && !settings.returns_typed_times;
         let exact = self
             .planner
-            .with_exact_times(plan.clone(), tables, returns_text)?;
+            .with_exact_times(plan.clone(), &tables.collect(), returns_text)?;
 
-        // The rule that moves the access to a field towards the scan fails on the renamed columns of such a plan.
+        // The rule `PushDownLeafProjections` would duplicate hidden columns, as in `select times['a'] from (select * from t where …)`.
         if exact != *plan {
             let state = self.session.state_ref();
             let mut state = state.write();

@@ -260,14 +260,13 @@ async fn start(
     }
     let plan = context.plan(syntax, tables).await?;
 
-    let wide = tables.iter().map(|table| {
+    let with_leftovers = tables.iter().map(|table| {
         (
             table.name.clone(),
             Arc::new(table.with_leftovers_of_times()) as _,
         )
     });
-    let mut plan =
-        context.with_exact_times(&plan, &wide.collect(), settings.returns_times_as_text)?;
+    let mut plan = context.with_exact_times(&plan, with_leftovers, settings)?;
     if settings.returns_typed_times {
         plan = context.with_typed_times(plan, tables).await?;
     }

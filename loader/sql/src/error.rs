@@ -355,6 +355,8 @@ fn of_schema(error: &SchemaError, message: String) -> Error {
         }
         None => {
             let mut listed = HashSet::new();
+
+            // These characters are in the names of expressions and of hidden columns.
             names.retain(|name| !name.contains(['(', '[', '\0']) && listed.insert(*name));
             names.truncate(MAX_LISTED_COLUMNS);
             format!(

@@ -24,7 +24,6 @@ use datafusion::logical_expr::planner::{
 use datafusion::logical_expr::{Expr, GetFieldAccess, lit};
 use datafusion::sql::sqlparser::ast::BinaryOperator;
 
-pub(crate) use self::leftovers::WideTables;
 use self::value_functions::ValueFunction;
 use crate::observer::Omissions;
 use crate::statement::Conversion;

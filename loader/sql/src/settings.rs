@@ -34,7 +34,8 @@ pub struct Settings {
     pub settles_types: bool,
     /// Widens a column of microseconds to nanoseconds if a record has a finer time. Default false, which rounds it down.
     pub keeps_nanoseconds: bool,
-    /// Returns a record's times as ISO 8601 text with all their digits, unless they are computed or grouped. Default false.
+    /// Returns a record's times as ISO 8601 text with all their digits, unless they are computed or grouped, or
+    /// `returns_typed_times` is set. Default false.
     pub returns_times_as_text: bool,
     /// If false, a job's table is its dataset alone, and needs no broker. Default true.
     pub reads_tails: bool,

@@ -48,7 +48,7 @@ use self::fields::RecordFields;
 use self::keys::DirectoryKeys;
 use self::log::RAW_VALUE;
 pub(crate) use self::log::{Log, LogRows};
-pub(crate) use self::merge::spell_times;
+pub(crate) use self::merge::times_as_text;
 use self::newest::NewestScan;
 pub(crate) use self::newest::NewestValues;
 use self::pruning::Pruner;

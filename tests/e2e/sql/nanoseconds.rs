@@ -84,7 +84,7 @@ fn a_time_keeps_its_digits_however_it_is_selected() {
             &[BEGAN],
         ),
         (
-            "select t from (select max(began) as t from source where mode = 'RAIL' union all select began from SOURCE) order by t",
+            "select t from (select began as t from source where mode = 'RAIL' union all select began from SOURCE) order by t",
             &["2026-05-01T10:00:00.500Z", BEGAN],
         ),
         ("select legs[1].ended from SOURCE", &[ENDED]),
@@ -123,6 +123,10 @@ fn a_printed_time_finds_its_record_and_has_its_place_in_an_order() {
         ),
         ("began in (TIME, '2026-05-01T10:00:00.5Z')", "0 1"),
         (
+            "began not in (TIME, '2026-05-01T10:00:01.123456Z')",
+            "0 3 4",
+        ),
+        (
             "_offset in (select _offset from source where began = TIME)",
             "1",
         ),
@@ -137,6 +141,8 @@ fn a_printed_time_finds_its_record_and_has_its_place_in_an_order() {
 
     let sorted = cells(&scene, "select began from source order by began");
     assert!(sorted.is_sorted() && sorted.len() == 5, "{sorted:?}");
+    let offsets = cells(&scene, "select _offset from source order by began, _offset");
+    assert_eq!(offsets.join(" "), "3 0 2 1 4");
 }
 
 #[test]
@@ -162,6 +168,14 @@ fn a_computed_time_and_a_typed_format_need_the_flag() {
     let computed = FIELDS.replace("began", "greatest(began, began) as began");
     scene.replays_only_exactly(&computed, "`began`");
     assert_eq!(scene.select("date_trunc('hour', began) as hour", &[]).1, "");
+
+    // A computed time must not pass as exact beside a selected one.
+    for columns in [
+        "began as t from source union all select max(began)",
+        "named_struct('a', began, 'b', greatest(began, began)) as t",
+    ] {
+        assert_has(&scene.select(columns, &[]).1, "`t` are rounded");
+    }
 
     for output in ["--output=arrow", "--output=parquet"] {
         assert_has(&scene.warnings("stops", &[output]), "`stops` are rounded");

@@ -3,6 +3,7 @@
 //!
 //! The column keeps its type, because a type of nanoseconds cannot hold the years 1 and 9999, which often stand for "none".
 
+use std::iter::once;
 use std::sync::Arc;
 
 use datafusion::arrow::array::{ArrayRef, AsArray as _, Int64Array};
@@ -11,22 +12,24 @@ use datafusion::arrow::datatypes::{DataType, Int64Type, TimeUnit};
 use datafusion::common::tree_node::{Transformed, TreeNode as _};
 use datafusion::common::{DFSchema, ScalarValue};
 use datafusion::error::Result as EngineResult;
-use datafusion::logical_expr::{BinaryExpr, Expr, ExprSchemable as _, LogicalPlan, Operator, lit};
+use datafusion::logical_expr::{
+    BinaryExpr, Expr, ExprSchemable as _, LogicalPlan, Operator, SortExpr, binary_expr, lit,
+};
 use loader_rows::decode::IsoTime;
 
 use super::TypedPlanner;
-use super::leftovers::{Carrier, WideTables, columns_of, leftovers_of, select};
+use super::leftovers::{Carrier, TablesWithLeftovers, columns_of, leftovers_of, select};
 use crate::array_function::ArrayFunction;
 use crate::error::Error;
 use crate::expressions::{self, text_of};
-use crate::table::{fine_times, spell_times};
+use crate::table::{fine_times, times_as_text};
 
 impl TypedPlanner {
-    /// Makes a plan's comparisons exact. With `returns_text`, the times that it only selects become text with all their digits.
+    /// Makes a plan's sorts and comparisons exact. With `returns_text`, the times that it only selects become text with all their digits.
     pub(crate) fn with_exact_times(
         &self,
         plan: LogicalPlan,
-        tables: &WideTables,
+        tables: &TablesWithLeftovers,
         returns_text: bool,
     ) -> Result<LogicalPlan, Error> {
         let mut has_fine_constant = false;
@@ -35,7 +38,9 @@ impl TypedPlanner {
         let prints_times =
             returns_text && outputs.any(|field| fine_times::has_microseconds(field.data_type()));
 
-        Ok(match has_fine_constant || prints_times {
+        let has_sort = plan.exists(|node| Ok(sorts_times(node)))?;
+
+        Ok(match has_fine_constant || prints_times || has_sort {
             true => self.make_exact(plan, tables, prints_times)?,
             false => plan,
         })
@@ -44,7 +49,7 @@ impl TypedPlanner {
     fn make_exact(
         &self,
         plan: LogicalPlan,
-        tables: &WideTables,
+        tables: &TablesWithLeftovers,
         prints_times: bool,
     ) -> EngineResult<LogicalPlan> {
         // A stream finds its limit only at the top of its plan.
@@ -82,14 +87,15 @@ impl TypedPlanner {
         let omissions = Arc::clone(&self.omissions);
         let spell = move |[values, leftovers]: [ArrayRef; 2], wanted: &DataType| {
             let leftovers = Vec::from_iter(leftovers.as_string::<i64>());
-            let (texts, rounded) = spell_times(&values, &leftovers, wanted)?;
+            let (texts, rounded) = times_as_text(&values, &leftovers, wanted)?;
             let kind = "times that are rounded to microseconds";
             omissions.note("the statement", kind, rounded as u64, || {
                 "the rest column has them as they were written".to_owned()
             });
             Ok(texts)
         };
-        ArrayFunction::generic("times_as_text", fine_times::as_text).call([value, leftovers], spell)
+        ArrayFunction::typed_by_argument("times_as_text", fine_times::as_text)
+            .call([value, leftovers], spell)
     }
 }
 
@@ -108,59 +114,86 @@ fn is_fine_bound(bound: &Expr, input: &DFSchema) -> bool {
 }
 
 fn compare_exactly(node: LogicalPlan) -> EngineResult<Transformed<LogicalPlan>> {
-    let compared = expressions::rewrite_node(node, |test, input| Ok(exact_test(test, input)))?;
-    Ok(compared.update_data(with_ties_broken))
+    let compared = expressions::rewrite_node(node, |test, input| {
+        Ok(exact_test(&test, input).map_or_else(|| Transformed::no(test), Transformed::yes))
+    })?;
+    Ok(compared.update_data(with_exact_order))
 }
 
-/// Orders the rows that a sort finds equal by the nanoseconds of its keys.
-fn with_ties_broken(mut node: LogicalPlan) -> LogicalPlan {
+/// Lets a sort order the times within one microsecond.
+fn with_exact_order(mut node: LogicalPlan) -> LogicalPlan {
     if let LogicalPlan::Sort(sort) = &mut node {
         let input = sort.input.schema();
-        let finer_keys = sort.expr.iter().filter_map(|key| {
-            let leftovers = leftovers_of_time(&key.expr, input)?;
-            Some(key.with_expr(in_nanoseconds(key.expr.clone(), leftovers)))
-        });
-        sort.expr.extend(Vec::from_iter(finer_keys));
+        let with_finer_key = |key: &SortExpr| {
+            let finer = leftovers_of_time(&key.expr, input)
+                .map(|leftovers| key.with_expr(in_nanoseconds(key.expr.clone(), leftovers)));
+            once(key.clone()).chain(finer)
+        };
+        sort.expr = sort.expr.iter().flat_map(with_finer_key).collect();
     }
     node
 }
 
+fn sorts_times(node: &LogicalPlan) -> bool {
+    let LogicalPlan::Sort(sort) = node else {
+        return false;
+    };
+    sort.expr
+        .iter()
+        .any(|key| is_in_microseconds(&key.expr, sort.input.schema()))
+}
+
+fn is_in_microseconds(value: &Expr, input: &DFSchema) -> bool {
+    matches!(
+        value.get_type(input),
+        Ok(DataType::Timestamp(TimeUnit::Microsecond, _))
+    )
+}
+
 /// Returns the leftovers of a value that is a single time.
 fn leftovers_of_time(value: &Expr, input: &DFSchema) -> Option<Expr> {
-    let is_time = matches!(value.get_type(input), Ok(DataType::Timestamp(..)));
-    leftovers_of(value, input).filter(|_| is_time)
+    leftovers_of(value, input).filter(|_| is_in_microseconds(value, input))
 }
 
 /// Lets a comparison with a fine constant see the nanoseconds of the other operand.
-fn exact_test(mut test: Expr, input: &DFSchema) -> Transformed<Expr> {
+///
+/// A constant in whole microseconds is compared with the rounded time, because it may be one itself, such as an earlier `max`.
+fn exact_test(test: &Expr, input: &DFSchema) -> Option<Expr> {
     let is_fine = |bound: &Expr| is_fine_bound(bound, input);
-    let (time, bound) = match &mut test {
-        Expr::BinaryExpr(BinaryExpr { left, op, right }) => match op.swap() {
-            Some(_) if is_fine(right) => (left, Some((*op, *right.clone()))),
-            Some(swapped) if is_fine(left) => (right, Some((swapped, *left.clone()))),
-            _ => return Transformed::no(test),
-        },
-        Expr::InList(list) if list.list.iter().any(is_fine) => (&mut list.expr, None),
-        _ => return Transformed::no(test),
-    };
-    let Some(leftovers) = leftovers_of_time(time, input) else {
-        return Transformed::no(test);
+    let exact = |time: &Expr| {
+        Some(in_nanoseconds(
+            time.clone(),
+            leftovers_of_time(time, input)?,
+        ))
     };
 
-    let rounded = Expr::clone(time);
-    **time = in_nanoseconds(rounded.clone(), leftovers);
+    let (time, operator, bound) = match test {
+        Expr::BinaryExpr(BinaryExpr { left, op, right }) => match op.swap()? {
+            _ if is_fine(right) => (&**left, *op, &**right),
+            swapped if is_fine(left) => (&**right, swapped, &**left),
+            _ => return None,
+        },
+        Expr::InList(test) if test.list.iter().any(is_fine) => {
+            let (fine, whole): (Vec<_>, Vec<_>) = test.list.iter().cloned().partition(is_fine);
+            let mut is_in = exact(&test.expr)?.in_list(fine, false);
+            if !whole.is_empty() {
+                is_in = is_in.or(Expr::clone(&test.expr).in_list(whole, false));
+            }
+            return Some(if test.negated { !is_in } else { is_in });
+        }
+        _ => return None,
+    };
+    let mut test = binary_expr(exact(time)?, operator, bound.clone());
 
     // These conditions follow from the exact one. Unlike it, they let a scan skip files.
-    if let Some((operator, bound)) = bound {
-        if matches!(operator, Operator::Eq | Operator::Lt | Operator::LtEq) {
-            test = rounded.clone().lt_eq(bound.clone()).and(test);
-        }
-        if matches!(operator, Operator::Eq | Operator::Gt | Operator::GtEq) {
-            let microsecond = lit(ScalarValue::DurationNanosecond(Some(1_000)));
-            test = rounded.gt(bound - microsecond).and(test);
-        }
+    if matches!(operator, Operator::Eq | Operator::Lt | Operator::LtEq) {
+        test = time.clone().lt_eq(bound.clone()).and(test);
     }
-    Transformed::yes(test)
+    if matches!(operator, Operator::Eq | Operator::Gt | Operator::GtEq) {
+        let microsecond = lit(ScalarValue::DurationNanosecond(Some(1_000)));
+        test = time.clone().gt(bound.clone() - microsecond).and(test);
+    }
+    Some(test)
 }
 
 /// A time outside the range of nanoseconds becomes the first or the last in that range, which compares alike.
@@ -184,6 +217,6 @@ fn in_nanoseconds(time: Expr, leftovers: Expr) -> Expr {
             });
         Ok(cast(&Int64Array::from_iter(nanos), wanted)?)
     };
-    ArrayFunction::generic("in_nanoseconds", fine_times::in_nanoseconds)
+    ArrayFunction::typed_by_argument("in_nanoseconds", fine_times::in_nanoseconds)
         .call([time, leftovers], widen)
 }

@@ -1,7 +1,8 @@
 //! Carries the leftovers of a table's times through a plan, in a hidden column beside each column that has such times.
 //!
-//! A value keeps its leftovers while it is only selected, renamed, taken out of a struct or a list, or put into a struct.
-//! A value that is computed or grouped has none. The optimiser removes the hidden columns that nothing uses.
+//! A leftover is the JSON that the rest column keeps for a value that its column cannot hold exactly. A value keeps its
+//! leftovers while it is only selected, renamed, taken out of a struct or a list, or put into a struct. A value that is computed
+//! or grouped has none, and neither has a union or a struct with such a time, so that the result still shows it as rounded.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -28,14 +29,12 @@ use crate::json::JSON;
 use crate::table::fine_times::{has_microseconds, leftovers_name};
 
 /// The statement's tables by name, with their hidden columns of leftovers.
-pub(crate) type WideTables = HashMap<String, Arc<dyn TableProvider>>;
-
-/// Changes the expressions of one node, whose inputs have their leftovers by then.
-pub(super) type NodeRewrite = fn(LogicalPlan) -> EngineResult<Transformed<LogicalPlan>>;
+pub(crate) type TablesWithLeftovers = HashMap<String, Arc<dyn TableProvider>>;
 
 pub(super) struct Carrier<'a> {
-    pub(super) tables: &'a WideTables,
-    pub(super) rewrite: NodeRewrite,
+    pub(super) tables: &'a TablesWithLeftovers,
+    /// Changes the expressions of one node, whose inputs have their leftovers by then.
+    pub(super) rewrite: fn(LogicalPlan) -> EngineResult<Transformed<LogicalPlan>>,
 }
 
 impl Carrier<'_> {
@@ -62,6 +61,9 @@ impl Carrier<'_> {
                 }
             }
 
+            // Its own rows may go by the name of a table.
+            LogicalPlan::RecursiveQuery(_) => Ok(Transformed::no(plan)),
+
             // Another column would change the meaning of any other node.
             _ => plan.map_children(|input| {
                 let columns = columns_of(input.schema());
@@ -83,18 +85,12 @@ impl Carrier<'_> {
     }
 
     fn scan(&self, scan: TableScan) -> EngineResult<Transformed<LogicalPlan>> {
-        // The rows of a recursive query may go by the name of a table.
-        let own = scan.source.schema();
-        let wide = self.tables.get(scan.table_name.table()).filter(|wide| {
-            let wide = wide.schema();
-            let hidden = wide.fields().strip_prefix(&**own.fields());
-            hidden.is_some_and(|hidden| !hidden.is_empty())
-        });
-        let Some(wide) = wide else {
+        let table = self.tables.get(scan.table_name.table());
+        let Some(table) = table.filter(|table| table.schema() != scan.source.schema()) else {
             return Ok(Transformed::no(LogicalPlan::TableScan(scan)));
         };
 
-        let source = provider_as_source(Arc::clone(wide));
+        let source = provider_as_source(Arc::clone(table));
         let scan = LogicalPlanBuilder::scan(scan.table_name, source, None)?;
         scan.build().map(Transformed::yes)
     }
@@ -114,14 +110,12 @@ impl Carrier<'_> {
         let mut hidden = Vec::new();
         let none = lit(ScalarValue::LargeUtf8(None));
         for (position, (table, field)) in union.schema.iter().enumerate() {
-            let leftovers = Vec::from_iter(
-                carried
-                    .iter()
-                    .map(|(plan, columns)| leftovers_of(columns.get(position)?, plan.schema())),
-            );
-            if leftovers.iter().all(Option::is_none) {
+            let values = carried
+                .iter()
+                .filter_map(|(plan, columns)| Some((columns.get(position)?, &**plan.schema())));
+            let Some(leftovers) = leftovers_of_all(values) else {
                 continue;
-            }
+            };
 
             let name = leftovers_name(field.name());
             for ((_, columns), own) in carried.iter_mut().zip(leftovers) {
@@ -239,17 +233,31 @@ pub(super) fn leftovers_of(value: &Expr, input: &DFSchema) -> Option<Expr> {
             Some(array_element(leftovers, index.clone()))
         }
         ("named_struct", arguments) => {
-            let members = arguments
-                .as_chunks()
-                .0
+            let (members, _) = arguments.as_chunks();
+            let leftovers = leftovers_of_all(members.iter().map(|[_, value]| (value, input)))?;
+            let named = members
                 .iter()
-                .filter_map(|[name, value]| Some([name.clone(), leftovers_of(value, input)?]));
-            let members = Vec::from_iter(members.flatten());
-            (!members.is_empty())
-                .then(|| ValueFunction::Json.call(vec![named_struct().call(members)]))
+                .zip(leftovers)
+                .filter_map(|([name, _], leftovers)| Some([name.clone(), leftovers?]));
+            let object = named_struct().call(named.flatten().collect());
+            Some(ValueFunction::Json.call(vec![object]))
         }
         _ => None,
     }
+}
+
+/// Returns the leftovers of each of these values, if some have times and all of those have leftovers.
+fn leftovers_of_all<'a>(
+    values: impl Iterator<Item = (&'a Expr, &'a DFSchema)>,
+) -> Option<Vec<Option<Expr>>> {
+    let all = values.map(
+        |(value, input)| match has_microseconds(&value.get_type(input).ok()?) {
+            true => leftovers_of(value, input).map(Some),
+            false => Some(None),
+        },
+    );
+    all.collect::<Option<Vec<_>>>()
+        .filter(|all| all.iter().any(Option::is_some))
 }
 
 /// Splits the leftovers of lists into one for each element, so that both have the same length.

@@ -111,11 +111,10 @@ impl FollowedStatement {
         let all = Vec::from_iter(tables.iter().map(|(table, _)| table.clone()));
         let plan = context.plan(&syntax, &all).await?;
         pitfalls::warn_of_columns(&plan, all.iter())?;
-        let wide = tables
+        let with_leftovers = tables
             .iter()
             .map(|(table, input)| (table.name.clone(), Arc::clone(input) as _));
-        let plan =
-            context.with_exact_times(&plan, &wide.collect(), engine.returns_times_as_text)?;
+        let plan = context.with_exact_times(&plan, with_leftovers, engine)?;
         let first = shape::first_table(&plan).ok_or_else(shape::no_stream)?;
         tables.sort_by_key(|(table, _)| table.name != first);
         let used = shape::used_columns(&plan)?;

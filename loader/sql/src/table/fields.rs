@@ -170,6 +170,7 @@ impl RecordFields {
     pub(super) fn keys_of<'a>(&'a self, column: &'a Field) -> &'a [String] {
         match self.keys.get(column.name()) {
             Some(keys) => keys,
+            // A hidden column only repeats the leftovers of its owner.
             None if fine_times::owner_of_leftovers(column.name()).is_some() => &[],
             None if self.stored.fields().find(column.name()).is_none() => {
                 std::slice::from_ref(column.name())

@@ -32,18 +32,18 @@ pub(super) struct ColumnMerge {
     /// The stored times that were rounded to microseconds, although a leftover has their exact text.
     pub(super) rounded_times: Vec<i64>,
     /// True if the values were merged before, and only their times are still to become text.
-    is_spelling_times: bool,
+    converts_only_times: bool,
 }
 
 /// Turns the times among merged `values` into text with all their digits. `wanted` is the type for that, from
 /// [`fine_times::as_text`]. Also returns the number of times whose leftovers do not show their nanoseconds.
-pub(crate) fn spell_times(
+pub(crate) fn times_as_text(
     values: &ArrayRef,
     leftovers: &Leftovers<'_>,
     wanted: &DataType,
 ) -> Result<(ArrayRef, usize), ArrowError> {
     let mut merge = ColumnMerge {
-        is_spelling_times: true,
+        converts_only_times: true,
         ..ColumnMerge::default()
     };
     let all = Mentions::of_all_columns();
@@ -61,11 +61,11 @@ impl ColumnMerge {
         selection: Selection<'_>,
     ) -> Result<ArrayRef, ArrowError> {
         if stored.data_type() == wanted
-            && (self.is_spelling_times || leftovers.iter().all(Option::is_none))
+            && (self.converts_only_times || leftovers.iter().all(Option::is_none))
         {
             return Ok(Arc::clone(stored));
         }
-        if self.is_spelling_times
+        if self.converts_only_times
             && let Some(times) = stored.as_primitive_opt()
         {
             return self.times(times, leftovers, wanted);
@@ -275,7 +275,8 @@ impl ColumnMerge {
         leftovers: &Leftovers<'_>,
         wanted: &DataType,
     ) -> Result<ArrayRef, ArrowError> {
-        let keeps_nanos = self.is_spelling_times || matches!(wanted, Timestamp(Nanosecond, _));
+        let is_text = *wanted == DataType::Utf8;
+        let keeps_nanos = is_text || matches!(wanted, Timestamp(Nanosecond, _));
 
         let mut lost = Vec::with_capacity(stored.len());
         for (time, json) in stored.iter().zip(leftovers) {
@@ -290,7 +291,7 @@ impl ColumnMerge {
         }
 
         match wanted {
-            _ if self.is_spelling_times => fine_times::texts(stored, &lost),
+            DataType::Utf8 => fine_times::texts(stored, &lost),
             Timestamp(Nanosecond, _) => fine_times::exact(stored, &lost, wanted),
             _ => cast(stored, wanted),
         }
