@@ -37,7 +37,6 @@ impl TypedPlanner {
         let mut outputs = plan.schema().fields().iter();
         let prints_times =
             returns_text && outputs.any(|field| fine_times::has_microseconds(field.data_type()));
-
         let has_sort = plan.exists(|node| Ok(sorts_times(node)))?;
 
         Ok(match has_fine_constant || prints_times || has_sort {
@@ -85,7 +84,7 @@ impl TypedPlanner {
 
     fn as_text(&self, value: Expr, leftovers: Expr) -> Expr {
         let omissions = Arc::clone(&self.omissions);
-        let spell = move |[values, leftovers]: [ArrayRef; 2], wanted: &DataType| {
+        let convert = move |[values, leftovers]: [ArrayRef; 2], wanted: &DataType| {
             let leftovers = Vec::from_iter(leftovers.as_string::<i64>());
             let (texts, rounded) = times_as_text(&values, &leftovers, wanted)?;
             let kind = "times that are rounded to microseconds";
@@ -95,7 +94,7 @@ impl TypedPlanner {
             Ok(texts)
         };
         ArrayFunction::typed_by_argument("times_as_text", fine_times::as_text)
-            .call([value, leftovers], spell)
+            .call([value, leftovers], convert)
     }
 }
 

@@ -95,7 +95,7 @@ impl Carrier<'_> {
         scan.build().map(Transformed::yes)
     }
 
-    /// Gives every input the hidden columns that any of them has.
+    /// Gives all inputs the same hidden columns.
     fn union(&self, union: Union) -> EngineResult<Transformed<LogicalPlan>> {
         let (mut carried, mut is_changed) = (Vec::new(), false);
         for input in &union.inputs {
