@@ -7,6 +7,7 @@ use std::time::Duration;
 use broker_common::quantity::millis;
 use datafusion::arrow::array::RecordBatch;
 use datafusion::execution::memory_pool::{MemoryConsumer, MemoryReservation};
+use datafusion::sql::sqlparser::ast;
 use futures::stream::{self, StreamExt as _, TryStreamExt as _};
 use tokio::time::Instant;
 
@@ -77,6 +78,22 @@ fn with_parameters(text: &str, parameters: &BTreeMap<String, String>) -> String 
         .collect()
 }
 
+/// Opens and registers the statement's tables. Each has an input, which also holds the hidden columns of leftovers.
+async fn open_tables(
+    syntax: &ast::Statement,
+    catalog: &Catalog,
+    context: &Context,
+) -> Result<Vec<(Table, Arc<InputTable>)>, Error> {
+    let mut tables = Vec::new();
+    for name in context.table_names(syntax)? {
+        let table = catalog.open(&name).await?.for_stream();
+        let input = Arc::new(InputTable::new(&table.with_leftovers_of_times().schema));
+        context.register(&name, Arc::new(input.view(&table.schema)))?;
+        tables.push((table, input));
+    }
+    Ok(tables)
+}
+
 impl FollowedStatement {
     /// Plans the statement and assigns its tables their roles. It reads only samples.
     pub(crate) async fn prepare(
@@ -101,13 +118,7 @@ impl FollowedStatement {
         let window = CurrentWindow::default();
         let register = |_| window.register(&context, &engine.time_zone);
         let bounds = schedule.as_ref().map_or_else(Vec::new, register);
-        let mut tables: Vec<(Table, Arc<InputTable>)> = Vec::new();
-        for name in context.table_names(&syntax)? {
-            let table = catalog.open(&name).await?.for_stream();
-            let input = Arc::new(InputTable::new(&table.with_leftovers_of_times().schema));
-            context.register(&name, Arc::new(input.view(&table.schema)))?;
-            tables.push((table, input));
-        }
+        let mut tables = open_tables(&syntax, &catalog, &context).await?;
         let all = Vec::from_iter(tables.iter().map(|(table, _)| table.clone()));
         let plan = context.plan(&syntax, &all).await?;
         pitfalls::warn_of_columns(&plan, all.iter())?;
