@@ -16,7 +16,7 @@ use super::world::World;
 use crate::harness::{Job, Loaded, now_ms, seeds, spawn, wait};
 use crate::rng::Rng;
 use crate::tables::COMMIT_STEPS;
-use crate::tables::clients::{LineClient, program};
+use crate::tables::clients::{self, LineClient};
 
 /// A catalog, and Spark as its client.
 pub(super) struct Catalog {
@@ -261,7 +261,7 @@ fn long_table_faults_in_rest_catalog() {
             Run: tests/long table_faults_in_hive_3"]
 fn long_table_faults_in_hive_3() {
     // Nothing can be fetched in the Metastore's network.
-    drop((program("", true), jars::ICEBERG_SPARK.fetch().unwrap()));
+    clients::install();
     for jars in [jars::KAFKA, jars::HADOOP] {
         jars.fetch().unwrap();
     }

@@ -10,10 +10,10 @@ use std::time::Duration;
 
 use rustix::process::Signal;
 use serde_json::{Value, from_value, json};
-use test_support::{HttpRequest, RestCatalog, S3Kind, S3Server, jars, probe, wait_until};
+use test_support::{HttpRequest, RestCatalog, S3Kind, S3Server, probe, wait_until};
 
 use super::buckets::download;
-use super::clients::{LineClient, program};
+use super::clients::{self, LineClient};
 use super::{
     COMMIT_STEPS, ERASE_STEPS, Fixture, KEEP_ONE_SNAPSHOT, LOAD_STEPS, MAINTAIN_STEPS, PACK_STEPS,
     SHORT_LEASE, TABLE,
@@ -416,7 +416,7 @@ fn long_table_campaign_in_rest_catalog() {
 #[test]
 #[ignore = "fetches Spark, 450 MB: tests/long table_campaign"]
 fn long_table_campaign_in_hive_3() {
-    drop((program("", true), jars::ICEBERG_SPARK.fetch().unwrap()));
+    clients::install();
     if let Some(metastore) = crate::hive::isolated_metastore_3("long_table_campaign_in_hive_3") {
         super::catalogs::an_expiry_hides_no_rollback(&metastore.uri(), "default.expired");
         run(

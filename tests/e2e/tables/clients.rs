@@ -38,6 +38,14 @@ pub(crate) fn program(name: &str, has_spark: bool) -> Command {
     command
 }
 
+/// Installs all clients ahead of their first use, for a test that goes on in a network where nothing can be fetched.
+pub(crate) fn install() {
+    for has_spark in [false, true] {
+        program("", has_spark);
+    }
+    jars::ICEBERG_SPARK.fetch().unwrap();
+}
+
 /// A program that ends when its input does.
 pub(crate) struct LineClient {
     child: Child,
