@@ -103,8 +103,10 @@ fn a_number_of_nanoseconds_is_exact_in_a_query() {
     let job = initialised(&broker, "t", &[]);
     job.load().expect(0);
 
-    let rows = json_lines(&mut job.sql(&[], "select ts_ns from job"));
-    assert_eq!(rows[0]["ts_ns"], FINE);
+    for flags in [&[][..], &["--lossless"]] {
+        let rows = json_lines(&mut job.sql(flags, "select ts_ns from job"));
+        assert_eq!(rows[0]["ts_ns"], FINE, "{flags:?}");
+    }
 }
 
 #[test]

@@ -42,7 +42,7 @@ fn cells(scene: &Scene, statement: &str) -> Vec<String> {
 
 #[test]
 fn times_pass_through_sql_and_a_script_exactly() {
-    // The types of a result are fixed after its first thousand rows, and those of a stream from its start.
+    // A query fixes its types after a thousand rows, and a stream at its start, so the fine times come late.
     let whole_seconds = "{\"began\": \"2026-05-01T09:00:00Z\"}\n".repeat(10_000);
 
     // The script reads each number as a double, which cannot hold the longest duration.
@@ -163,6 +163,17 @@ fn a_stream_writes_nanoseconds_into_its_topic() {
 }
 
 #[test]
+fn a_lossless_stream_replays_exactly() {
+    let scene = Scene::new("protobuf", TRIP, TRIPS);
+
+    let (rows, warnings) = scene.select(FIELDS, &["--lossless", "--follow", "--once"]);
+    assert_eq!(warnings, "");
+
+    printed(scene.encode("again", &rows));
+    assert_eq!(scene.stored("again"), scene.stored("source"));
+}
+
+#[test]
 fn a_computed_time_and_a_typed_format_need_the_flag() {
     let scene = Scene::new("protobuf", TRIP, TRIPS);
     let computed = FIELDS.replace("began", "greatest(began, began) as began");
@@ -176,6 +187,15 @@ fn a_computed_time_and_a_typed_format_need_the_flag() {
     ] {
         assert_has(&scene.select(columns, &[]).1, "`t` are rounded");
     }
+
+    let as_csv = scene.warnings("max(began) as t", &["--output=csv"]);
+    assert_has(&as_csv, "`t` are rounded");
+    let nested = scene.warnings("distinct legs as renamed", &[]);
+    assert_has(&nested, "`renamed` are rounded");
+
+    // The rows that the statement leaves out cause no warning.
+    let latest = "select max(began) from source where mode = 'RAIL'";
+    assert_eq!(cells(&scene, latest), ["2026-05-01T10:00:00.500Z"]);
 
     for output in ["--output=arrow", "--output=parquet"] {
         assert_has(&scene.warnings("stops", &[output]), "`stops` are rounded");
