@@ -15,6 +15,10 @@ pub(crate) fn text_of(literal: &Expr) -> Option<&str> {
     literal.as_literal()?.try_as_str()?
 }
 
+pub(crate) fn columns_of(schema: &DFSchema) -> Vec<Expr> {
+    schema.iter().map(Expr::from).collect()
+}
+
 /// Returns the name and the arguments of a call of any kind of function.
 pub(crate) fn call_parts(call: &mut Expr) -> Option<(&str, &mut [Expr])> {
     Some(match call {
@@ -31,6 +35,23 @@ pub(crate) fn for_each(plan: &LogicalPlan, mut visit: impl FnMut(&Expr)) -> Resu
         node.apply_expressions(|expression| {
             expression.apply(|part| {
                 visit(part);
+                Ok(TreeNodeRecursion::Continue)
+            })
+        })
+    })?;
+    Ok(())
+}
+
+/// Like [`for_each`], and also gives `visit` the columns that the part can use.
+pub(crate) fn for_each_with_input(
+    plan: &LogicalPlan,
+    mut visit: impl FnMut(&Expr, &DFSchema),
+) -> Result<(), Error> {
+    plan.apply_with_subqueries(|node| {
+        let input = merge_schema(&node.inputs());
+        node.apply_expressions(|expression| {
+            expression.apply(|part| {
+                visit(part, &input);
                 Ok(TreeNodeRecursion::Continue)
             })
         })

@@ -108,6 +108,91 @@ fn a_time_keeps_its_digits_however_it_is_selected() {
 }
 
 #[test]
+fn a_time_keeps_its_digits_when_it_is_moved_or_becomes_text() {
+    let scene = all_trips();
+    let source = "(select * from source where _offset = 1)";
+    let leg = format!(r#""{{""ended"":""{ENDED}""}}""#);
+
+    for (statement, expected) in [
+        (
+            "select began + interval '1 hour' from SOURCE",
+            "2026-05-01T11:00:01.123456789Z",
+        ),
+        (
+            "select interval '1 month' + began - interval '0.2 seconds' from SOURCE",
+            "2026-06-01T10:00:00.923456789Z",
+        ),
+        (
+            "select legs[1].ended - interval '100 years' from SOURCE",
+            "1926-05-01T11:00:00.999999999Z",
+        ),
+        (
+            "select began - interval '1 day' from source where _offset = 4",
+            "9999-12-29T12:00:00.999999999Z",
+        ),
+        (
+            "select _offset from source where began + interval '1 hour' = '2026-05-01T11:00:01.123456001Z'",
+            "2",
+        ),
+        ("select began::text from SOURCE", BEGAN),
+        ("select try_cast(began as varchar) from SOURCE", BEGAN),
+        (
+            "select (began + interval '1 day')::text from SOURCE",
+            "2026-05-02T10:00:01.123456789Z",
+        ),
+        ("select legs[1]->>'ended' from SOURCE", ENDED),
+        (
+            "select to_json(stops)->>'3' from SOURCE",
+            "2026-05-01T12:00:00.000000002Z",
+        ),
+        (
+            "select named_struct('ended', legs[1].ended)::json from SOURCE",
+            &leg,
+        ),
+        ("select distinct began::text from SOURCE", BEGAN),
+        (
+            "select began::text from SOURCE group by began::text order by began::text",
+            BEGAN,
+        ),
+        ("select count(distinct began::text) from source", "5"),
+        (
+            "select (select max(began::text) from source where _offset in (1, 2))",
+            BEGAN,
+        ),
+        (
+            "select began::text from source where _offset = 0",
+            "2026-05-01T10:00:00.500Z",
+        ),
+    ] {
+        let statement = statement.replace("SOURCE", source);
+        assert_eq!(cells(&scene, &statement), [expected], "{statement}");
+    }
+
+    let columns = "began + interval '1 hour' as moved, began::text as text";
+    let (rows, warnings) = scene.select(columns, &["--follow", "--once"]);
+    assert_eq!(warnings, "");
+    assert_has(&rows, "2026-05-01T11:00:01.123456789Z");
+    assert_has(&rows, BEGAN);
+}
+
+#[test]
+fn exact_and_rounded_forms_of_a_time_are_not_mixed() {
+    let scene = Scene::new("protobuf", TRIP, TRIPS);
+
+    for condition in [
+        "exists (select 1 from source b where b.began::text = a.began::text and b._offset = 1)",
+        "began::text = (select max(began)::text from source)",
+    ] {
+        let statement = format!("select _offset from source a where {condition}");
+        assert_eq!(cells(&scene, &statement), ["1"], "{condition}");
+    }
+
+    // The nanoseconds of `began` do not belong to this sum.
+    let (rows, _) = scene.select("began + (legs[1].ended - began) as ended", &[]);
+    assert_has(&rows, "2026-05-01T11:00:00.999999Z");
+}
+
+#[test]
 fn a_printed_time_finds_its_record_and_has_its_place_in_an_order() {
     let scene = all_trips();
 

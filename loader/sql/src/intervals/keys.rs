@@ -12,12 +12,13 @@ use datafusion::logical_expr::{
 
 use super::extremes::Extreme;
 use super::{INTERVAL, LENGTH_FUNCTION, is_interval, length, replace_by_lengths, sort_by_length};
+use crate::expressions::columns_of;
 
 pub(super) fn rewrite_node(mut node: LogicalPlan) -> EngineResult<Transformed<LogicalPlan>> {
     let replacement = match &mut node {
         LogicalPlan::Aggregate(aggregate) => group_by_length(aggregate)?,
         LogicalPlan::Distinct(Distinct::All(input)) if has_interval(input) => group_by_length(
-            &Aggregate::try_new(Arc::clone(input), columns_of(input), Vec::new())?,
+            &Aggregate::try_new(Arc::clone(input), columns_of(input.schema()), Vec::new())?,
         )?,
         LogicalPlan::Distinct(Distinct::On(distinct)) => {
             let input = distinct.input.schema();
@@ -39,10 +40,6 @@ fn has_interval(plan: &LogicalPlan) -> bool {
         .fields()
         .iter()
         .any(|field| *field.data_type() == INTERVAL)
-}
-
-fn columns_of(plan: &LogicalPlan) -> Vec<Expr> {
-    plan.schema().iter().map(Expr::from).collect()
 }
 
 /// Groups by the length of each interval, and shows one of the group's intervals as its key.
@@ -100,7 +97,7 @@ fn group_by_length(aggregate: &Aggregate) -> EngineResult<Option<LogicalPlan>> {
 
 /// Turns the lengths in a correlated filter into columns, because `DataFusion` correlates an aggregate only by a bare column.
 fn project_lengths(filter: &Filter) -> EngineResult<Option<LogicalPlan>> {
-    let mut columns = columns_of(&filter.input);
+    let mut columns = columns_of(filter.input.schema());
     let predicate = filter.predicate.clone().transform_down(|part| {
         let is_length =
             matches!(&part, Expr::ScalarFunction(call) if call.name() == LENGTH_FUNCTION);
@@ -117,7 +114,7 @@ fn project_lengths(filter: &Filter) -> EngineResult<Option<LogicalPlan>> {
     LogicalPlanBuilder::from(Arc::clone(&filter.input))
         .project(columns)?
         .filter(predicate.data)?
-        .project(columns_of(&filter.input))?
+        .project(columns_of(filter.input.schema()))?
         .build()
         .map(Some)
 }

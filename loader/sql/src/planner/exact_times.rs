@@ -1,72 +1,100 @@
-//! Gives a time that its column has rounded to microseconds its nanoseconds back, where it is printed, sorted, or compared
-//! with a constant that has them too.
+//! Gives a time that its column has rounded to microseconds its nanoseconds back, where it is printed, converted to text,
+//! sorted, or compared with a constant that has them too.
 //!
 //! The column keeps its type, because a type of nanoseconds cannot hold the years 1 and 9999, which often stand for "none".
 
+use std::cell::Cell;
 use std::iter::once;
 use std::sync::Arc;
 
 use datafusion::arrow::array::{ArrayRef, AsArray as _, Int64Array};
 use datafusion::arrow::compute::cast;
-use datafusion::arrow::datatypes::{DataType, Int64Type, TimeUnit};
+use datafusion::arrow::datatypes::{DataType, Int64Type, TimeUnit, TimestampMicrosecondType};
 use datafusion::common::tree_node::{Transformed, TreeNode as _};
 use datafusion::common::{DFSchema, ScalarValue};
 use datafusion::error::Result as EngineResult;
 use datafusion::logical_expr::{
-    BinaryExpr, Expr, ExprSchemable as _, LogicalPlan, Operator, SortExpr, binary_expr, lit,
+    BinaryExpr, Cast, Expr, ExprSchemable as _, LogicalPlan, Operator, ScalarUDFImpl as _,
+    SortExpr, TryCast, binary_expr, lit,
 };
 use loader_rows::decode::IsoTime;
 
 use super::TypedPlanner;
-use super::leftovers::{Carrier, TablesWithLeftovers, columns_of, leftovers_of, select};
+use super::leftovers::{Carrier, TablesWithLeftovers, leftovers_of, select};
+use super::value_functions::ValueFunction;
 use crate::array_function::ArrayFunction;
 use crate::error::Error;
-use crate::expressions::{self, text_of};
+use crate::expressions::{self, columns_of, text_of};
 use crate::table::{fine_times, times_as_text};
 
 impl TypedPlanner {
-    /// Makes a plan's sorts and comparisons exact. With `returns_text`, the times that it only selects become text with all their digits.
+    /// Makes a plan's sorts, comparisons and conversions to text exact. With `returns_text`, the times that it only selects
+    /// become text with all their digits.
     pub(crate) fn with_exact_times(
         &self,
         plan: LogicalPlan,
         tables: &TablesWithLeftovers,
         returns_text: bool,
     ) -> Result<LogicalPlan, Error> {
-        let mut has_fine_constant = false;
-        expressions::for_each(&plan, |part| has_fine_constant |= is_fine_time(part))?;
+        let (mut has_fine_constant, mut conversions) = (false, 0);
+        expressions::for_each_with_input(&plan, |part, input| {
+            has_fine_constant |= is_fine_time(part);
+            conversions += usize::from(converted_time(part, input).is_some());
+        })?;
         let mut outputs = plan.schema().fields().iter();
         let prints_times =
             returns_text && outputs.any(|field| fine_times::has_microseconds(field.data_type()));
         let has_sort = plan.exists(|node| Ok(sorts_times(node)))?;
 
+        // A text with all digits would not equal the rounded text of the same time, so either all conversions are exact or none.
+        if conversions > 0 {
+            let exact_conversions = Cell::new(0);
+            let with_texts = |part: &Expr, input: &DFSchema| {
+                let text = || {
+                    self.exact_text(part, input)
+                        .inspect(|_| exact_conversions.update(|count| count + 1))
+                };
+                exact_test(part, input).or_else(text)
+            };
+            let exact = self.make_exact(plan.clone(), tables, prints_times, &with_texts)?;
+            if exact_conversions.get() == conversions {
+                return Ok(exact);
+            }
+        }
+
         Ok(match has_fine_constant || prints_times || has_sort {
-            true => self.make_exact(plan, tables, prints_times)?,
+            true => self.make_exact(plan, tables, prints_times, &exact_test)?,
             false => plan,
         })
     }
 
+    /// `exact_form` returns the replacement for a part of an expression, if it has one.
     fn make_exact(
         &self,
         plan: LogicalPlan,
         tables: &TablesWithLeftovers,
         prints_times: bool,
+        exact_form: &dyn Fn(&Expr, &DFSchema) -> Option<Expr>,
     ) -> EngineResult<LogicalPlan> {
         // A stream finds its limit only at the top of its plan.
         if let LogicalPlan::Limit(_) = plan {
             let below = |input| {
-                self.make_exact(input, tables, prints_times)
+                self.make_exact(input, tables, prints_times, exact_form)
                     .map(Transformed::yes)
             };
             return Ok(plan.map_children(below)?.data);
         }
 
+        let rewrite = &|node| {
+            let rewritten =
+                expressions::rewrite_node(node, |part, input| {
+                    Ok(exact_form(&part, input)
+                        .map_or_else(|| Transformed::no(part), Transformed::yes))
+                })?;
+            Ok(rewritten.update_data(with_exact_order))
+        };
         let mut columns = columns_of(plan.schema());
-        let plan = Carrier {
-            tables,
-            rewrite: compare_exactly,
-        }
-        .carry(plan)?
-        .data;
+        let plan = Carrier { tables, rewrite }.carry(plan)?.data;
         if plan.schema().fields().len() == columns.len() {
             return Ok(plan);
         }
@@ -80,6 +108,18 @@ impl TypedPlanner {
             }
         }
         select(plan, columns)
+    }
+
+    /// Lets a conversion to text or JSON write the nanoseconds of its times.
+    fn exact_text(&self, conversion: &Expr, input: &DFSchema) -> Option<Expr> {
+        let value = converted_time(conversion, input)?.clone();
+        let leftovers = leftovers_of(&value, input)?;
+        Some(match conversion {
+            Expr::ScalarFunction(_) => {
+                ValueFunction::Json.call(vec![self.as_text(value, leftovers)])
+            }
+            _ => with_all_digits(conversion.clone(), value, leftovers),
+        })
     }
 
     fn as_text(&self, value: Expr, leftovers: Expr) -> Expr {
@@ -112,11 +152,37 @@ fn is_fine_bound(bound: &Expr, input: &DFSchema) -> bool {
         )
 }
 
-fn compare_exactly(node: LogicalPlan) -> EngineResult<Transformed<LogicalPlan>> {
-    let compared = expressions::rewrite_node(node, |test, input| {
-        Ok(exact_test(&test, input).map_or_else(|| Transformed::no(test), Transformed::yes))
-    })?;
-    Ok(compared.update_data(with_exact_order))
+/// Returns the operand of a cast of a time to text, or of a conversion of a value with times to JSON.
+fn converted_time<'a>(conversion: &'a Expr, input: &DFSchema) -> Option<&'a Expr> {
+    match conversion {
+        Expr::Cast(Cast { expr, field }) | Expr::TryCast(TryCast { expr, field }) => {
+            (*field.data_type() == DataType::Utf8 && is_in_microseconds(expr, input))
+                .then_some(&**expr)
+        }
+        Expr::ScalarFunction(call) if call.name() == ValueFunction::Json.name() => {
+            let value = call.args.first()?;
+            fine_times::has_microseconds(&value.get_type(input).ok()?).then_some(value)
+        }
+        _ => None,
+    }
+}
+
+/// Adds the missing digits to the `text` that a cast has made of a time.
+fn with_all_digits(text: Expr, time: Expr, leftovers: Expr) -> Expr {
+    let complete = |[texts, times, leftovers]: [ArrayRef; 3], _: &DataType| {
+        let Some(times) = times.as_primitive_opt::<TimestampMicrosecondType>() else {
+            return Ok(texts);
+        };
+
+        let rows = times.iter().zip(leftovers.as_string::<i64>());
+        let lost = rows.map(|(micros, json)| fine_times::lost_nanos(json?, micros?));
+        Ok(fine_times::with_lost_nanos(
+            texts,
+            times,
+            &Vec::from_iter(lost),
+        ))
+    };
+    ArrayFunction::new("with_all_digits", DataType::Utf8).call([text, time, leftovers], complete)
 }
 
 /// Lets a sort order the times within one microsecond.

@@ -1,15 +1,18 @@
 //! Carries the leftovers of a table's times through a plan, in a hidden column beside each column that has such times.
 //!
 //! A leftover is the JSON that the rest column keeps for a value that its column cannot hold exactly. A value keeps its
-//! leftovers while it is only selected, renamed, taken out of a struct or a list, or put into a struct. A value that is computed
-//! or grouped has none, and neither has a union or a struct with such a time, so that the result still shows it as rounded.
+//! leftovers while it is only selected, renamed, moved by an interval, taken out of a struct or a list, or put into a struct.
+//! A value that is grouped or otherwise computed has none, and neither has a union or a struct with such a time, so that the
+//! result still shows it as rounded.
 
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use datafusion::arrow::array::{Array as _, ArrayRef, AsArray as _, LargeStringArray, ListArray};
+use datafusion::arrow::array::{
+    Array, ArrayRef, AsArray as _, LargeStringArray, ListArray, new_null_array,
+};
 use datafusion::arrow::buffer::OffsetBuffer;
-use datafusion::arrow::datatypes::{DataType, Field};
+use datafusion::arrow::datatypes::{DataType, Field, TimestampMicrosecondType};
 use datafusion::catalog::TableProvider;
 use datafusion::common::tree_node::{Transformed, TreeNode as _};
 use datafusion::common::{Column, DFSchema, RecursionUnnestOption, ScalarValue};
@@ -18,15 +21,16 @@ use datafusion::error::Result as EngineResult;
 use datafusion::functions::core::named_struct;
 use datafusion::functions_nested::expr_fn::array_element;
 use datafusion::logical_expr::{
-    Distinct, DistinctOn, Expr, ExprSchemable as _, LogicalPlan, LogicalPlanBuilder, Projection,
-    TableScan, Union, Unnest, cast, lit,
+    Distinct, DistinctOn, Expr, ExprSchemable as _, LogicalPlan, LogicalPlanBuilder, Operator,
+    Projection, TableScan, Union, Unnest, cast, lit,
 };
 use loader_rows::decode::json::elements;
 
 use super::value_functions::ValueFunction;
 use crate::array_function::ArrayFunction;
+use crate::expressions::columns_of;
 use crate::json::JSON;
-use crate::table::fine_times::{has_microseconds, leftovers_name};
+use crate::table::fine_times::{has_microseconds, leftovers_name, lost_nanos};
 
 /// The statement's tables by name, with their hidden columns of leftovers.
 pub(crate) type TablesWithLeftovers = HashMap<String, Arc<dyn TableProvider>>;
@@ -34,7 +38,7 @@ pub(crate) type TablesWithLeftovers = HashMap<String, Arc<dyn TableProvider>>;
 pub(super) struct Carrier<'a> {
     pub(super) tables: &'a TablesWithLeftovers,
     /// Changes the expressions of one node, whose inputs have their leftovers by then.
-    pub(super) rewrite: fn(LogicalPlan) -> EngineResult<Transformed<LogicalPlan>>,
+    pub(super) rewrite: &'a dyn Fn(LogicalPlan) -> EngineResult<Transformed<LogicalPlan>>,
 }
 
 impl Carrier<'_> {
@@ -136,10 +140,6 @@ impl Carrier<'_> {
     }
 }
 
-pub(super) fn columns_of(schema: &DFSchema) -> Vec<Expr> {
-    schema.iter().map(Expr::from).collect()
-}
-
 pub(super) fn select(plan: LogicalPlan, columns: Vec<Expr>) -> EngineResult<LogicalPlan> {
     Projection::try_new(columns, Arc::new(plan)).map(LogicalPlan::Projection)
 }
@@ -217,6 +217,15 @@ pub(super) fn leftovers_of(value: &Expr, input: &DFSchema) -> Option<Expr> {
             let hidden = columns.find(|(own, field)| *own == table && *field.name() == name);
             return hidden.map(Expr::from);
         }
+        Expr::BinaryExpr(sum) if matches!(sum.op, Operator::Plus | Operator::Minus) => {
+            // Unlike an interval, a difference of two times has been rounded itself.
+            let is_interval =
+                |length: &Expr| matches!(length.get_type(input), Ok(DataType::Interval(_)));
+            let operands = [(&sum.left, &sum.right), (&sum.right, &sum.left)];
+            let (time, _) = operands.into_iter().find(|(_, other)| is_interval(other))?;
+            let leftovers = leftovers_of(time, input)?;
+            return Some(of_moved(value.clone(), Expr::clone(time), leftovers));
+        }
         Expr::ScalarFunction(call) if has_microseconds(&value.get_type(input).ok()?) => call,
         _ => return None,
     };
@@ -258,6 +267,29 @@ fn leftovers_of_all<'a>(
     );
     all.collect::<Option<Vec<_>>>()
         .filter(|all| all.iter().any(Option::is_some))
+}
+
+/// Returns leftovers that give the `moved` times the nanoseconds of the original ones, as numbers since 1970.
+fn of_moved(moved: Expr, times: Expr, leftovers: Expr) -> Expr {
+    let shift = |[moved, times, leftovers]: [ArrayRef; 3], _: &DataType| {
+        let in_micros = <dyn Array>::as_primitive_opt::<TimestampMicrosecondType>;
+        let Some((moved, times)) = in_micros(&moved).zip(in_micros(&times)) else {
+            return Ok(new_null_array(&JSON, leftovers.len()));
+        };
+
+        let rows = moved.iter().zip(times).zip(leftovers.as_string::<i64>());
+        let shifted = rows.map(|((moved, time), json)| {
+            Some(match lost_nanos(json?, time?) {
+                Some(lost) => (i128::from(moved?) * 1_000 + i128::from(lost)).to_string(),
+                // A leftover that cannot be read still marks its time as rounded.
+                None => json?.to_owned(),
+            })
+        });
+        Ok(Arc::new(LargeStringArray::from_iter(shifted)) as ArrayRef)
+    };
+    ArrayFunction::new("leftovers_of_moved_times", JSON)
+        .adding_nulls(true)
+        .call([moved, times, leftovers], shift)
 }
 
 /// Splits the leftovers of lists into one for each element, so that both have the same length.

@@ -120,9 +120,17 @@ pub(super) fn texts(
     stored: &TimestampMicrosecondArray,
     lost: &[Option<i64>],
 ) -> Result<ArrayRef, ArrowError> {
-    let rounded = json::time_texts(stored)?;
+    Ok(with_lost_nanos(json::time_texts(stored)?, stored, lost))
+}
+
+/// Adds the nanoseconds that the `stored` times have `lost` to their `rounded` texts in ISO 8601.
+pub(crate) fn with_lost_nanos(
+    rounded: ArrayRef,
+    stored: &TimestampMicrosecondArray,
+    lost: &[Option<i64>],
+) -> ArrayRef {
     if lost.iter().flatten().all(|nanos| *nanos == 0) {
-        return Ok(rounded);
+        return rounded;
     }
 
     let rows = rounded.as_string::<i32>().iter().zip(stored).zip(lost);
@@ -132,7 +140,7 @@ pub(super) fn texts(
             with_fraction(text?, micros?.rem_euclid(1_000_000) * 1_000 + lost).map(Cow::Owned)
         }
     });
-    Ok(Arc::new(StringArray::from_iter(exact)))
+    Arc::new(StringArray::from_iter(exact))
 }
 
 /// Gives a time in ISO 8601 another fraction of a second.
