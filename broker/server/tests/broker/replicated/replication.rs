@@ -370,8 +370,15 @@ async fn without_zookeeper_records_are_committed_and_afterwards_leaders_are_elec
     );
     zookeeper.restart(0).unwrap();
     cluster.kill(1).await;
-    cluster.settles(2, &[2, 3]).await;
-    assert_eq!(cluster.values(2).await, ["a"]);
+
+    // If broker 2 returns only after its old session has expired, broker 3 is elected and stays the leader.
+    let leader = eventually("a leader of the remaining brokers", async || {
+        let shown = cluster.described(2).await?;
+        (shown.isr_nodes == [2, 3] && shown.leader_id > 1).then_some(shown.leader_id)
+    })
+    .await;
+    cluster.settles(leader, &[2, 3]).await;
+    assert_eq!(cluster.values(leader).await, ["a"]);
 }
 
 #[tokio::test]
