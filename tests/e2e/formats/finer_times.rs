@@ -18,7 +18,10 @@ fn assert_rounds(job: &Job) {
         loaded.manifest()["untaken"]["rounded_times"]["time"]["count"],
         1
     );
-    let rows = json_lines(&mut job.sql(&[], "select time::text as time, _rest from job"));
+
+    // An aggregate shows the time as its column holds it.
+    let stored = "select max(time)::text as time, _rest from job group by _rest";
+    let rows = json_lines(&mut job.sql(&[], stored));
     let time = rows[0]["time"].as_str().unwrap();
     assert!(
         time.trim_end_matches('Z').ends_with("22:14:15.123456"),
@@ -28,9 +31,10 @@ fn assert_rounds(job: &Job) {
 
     // Only a time with a date has a type of nanoseconds.
     if time.contains('T') {
-        let rows = json_lines(&mut job.sql(&[], "select time from job"));
+        let rows = json_lines(&mut job.sql(&[], "select time, time::text as text from job"));
         let exact = rows[0]["time"].as_str().unwrap();
         assert_has(exact, "22:14:15.123456789");
+        assert_eq!(rows[0]["text"], exact);
         let statement = format!("select count(*) as n from job where time = '{exact}'");
         assert_eq!(
             json_lines(&mut job.sql(&["--no-tail"], &statement))[0]["n"],
