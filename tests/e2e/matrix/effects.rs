@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 use std::process::Output;
 
+use jiff::{SignedDuration, Timestamp};
+
 use super::Cell;
 use super::world::{Kind, REJECTED, World};
 use crate::harness::{Loaded, assert_has, assert_success, logferry};
@@ -66,7 +68,11 @@ fn arguments(world: &World, command: &str) -> Vec<String> {
     let line = match command {
         "check" | "schema" | "locations" | "files" => String::new(),
         "bench" => "--rounds 1 --json".to_owned(),
-        "wait" => "--complete yesterday --deadline 1s".to_owned(),
+        "wait" => {
+            // Just after midnight, yesterday is still within its grace period.
+            let past = Timestamp::now() - SignedDuration::from_hours(25);
+            format!("--complete {} --deadline 1s", past.strftime("%F"))
+        }
         "restore" => "--into copy --json".to_owned(),
         "convert" => {
             let name = if world.kind.has_pattern() {
