@@ -5,6 +5,7 @@
 //! | `smoke` | eight clients, each capability of each: the table of `docs/reference/clients.md`, cell by cell |
 //! | `expected` | that table, in one place, with the gaps of the clients and of our broker |
 //! | `kgo` | franz-go's test suite, except for the failures that `kgo_allowed.txt` allows |
+//! | `reused_sequences` | librdkafka loses no record of the transaction that follows an abort during an outage |
 //! | `streams` | Kafka Streams counts words exactly once while it and the broker are killed (`tests/long streams`) |
 //! | `churn` | 100 members of three clients come and go, with both group protocols (`tests/long churn`) |
 //! | `tools` | Kafka's command-line tools and load generators (`tests/long tools`) |
@@ -24,6 +25,7 @@ mod expected;
 mod feed;
 mod kgo;
 mod programs;
+mod reused_sequences;
 #[path = "../e2e/rng.rs"]
 #[expect(dead_code, reason = "these tests use a part of it")]
 mod rng;

@@ -134,7 +134,8 @@ fn go_programs() -> PathBuf {
     test_support::go_build("go-clients", &folder().join("go"), &programs, &[KGO]).unwrap()
 }
 
-fn python(program: &str) -> Command {
+/// A program in `clients/python`.
+pub(crate) fn python(program: &str) -> Command {
     let requirements = include_str!("clients/python/requirements.txt");
     let python = Python::with_requirements("python-clients", requirements).unwrap();
     let mut command = python.command();

@@ -2,9 +2,9 @@
 //!
 //! Like Kafka, the log keeps the newest epoch and the last five batches per producer id. A producer has at
 //! most five requests in flight, so a retried batch is one of them and is acknowledged with its original
-//! offset. On open, the state is rebuilt from the newest snapshot (`snapshots.rs`) and the batch headers
-//! after it. Memory: about 200 bytes per producer id that wrote within `producer_id_expiration_ms` or has an
-//! open transaction.
+//! offset, unless its transaction has ended. On open, the state is rebuilt from the newest snapshot
+//! (`snapshots.rs`) and the batch headers after it. Memory: about 200 bytes per producer id that wrote within
+//! `producer_id_expiration_ms` or has an open transaction.
 
 use std::collections::{BTreeSet, HashMap, VecDeque};
 
@@ -106,6 +106,15 @@ impl ProducerEntry {
         }
         Ok(())
     }
+
+    /// Returns true if a batch with the sequences of `sent` can be its retry.
+    ///
+    /// No producer waits for a batch whose transaction has ended. After an abort, however, librdkafka gives new records
+    /// the sequences of a batch that it was about to retry. Acknowledging them as a duplicate would lose them.
+    fn may_repeat(&self, sent: &SentBatch, header: &BatchHeader) -> bool {
+        let is_open = |first| first <= sent.base_offset;
+        !header.is_transactional() || self.transaction.is_some_and(is_open)
+    }
 }
 
 impl ProducerStates {
@@ -122,7 +131,8 @@ impl ProducerStates {
             let last = add_sequence(first, header.last_offset_delta);
             let same =
                 |sent: &&SentBatch| sent.first_sequence == first && sent.last_sequence == last;
-            if let Some(sent) = producer.batches.iter().find(same) {
+            let repeated = producer.batches.iter().find(same);
+            if let Some(sent) = repeated.filter(|sent| producer.may_repeat(sent, header)) {
                 let SentBatch {
                     base_offset,
                     end_offset,

@@ -1,7 +1,7 @@
 """Writes numbered transactions with librdkafka until it is killed or fails. ledger.rs describes its notes.
 
-An abort may purge a batch that already has its sequence numbers. librdkafka then skips them, the broker refuses the
-partition's next batch, and this program fails with OUT_OF_ORDER_SEQUENCE_NUMBER or _STATE.
+An abort may purge a batch that already has its sequence numbers. librdkafka then skips or reuses them, the broker
+refuses the partition's next batch, and this program fails with OUT_OF_ORDER_SEQUENCE_NUMBER or _STATE.
 
 Arguments: BROKERS TOPIC PARTITIONS NAME LEDGER FIRST_NUMBER TIMEOUT_MS SEED
 """

@@ -77,6 +77,29 @@ async fn a_batch_outside_its_transaction_opens_none() {
 }
 
 #[tokio::test]
+async fn a_batch_is_a_duplicate_only_within_its_own_transaction_also_after_a_kill() {
+    let (broker, mut wire) = with_orders().await;
+    let mut producer = Producer::begin(&mut wire, false).await;
+    let mut rewound = producer.clone();
+    producer.send(&mut wire, ORDERS, 0, "aborted").await;
+    assert_eq!(producer.end(&mut wire, false).await, "NONE");
+
+    // The sequence of the aborted batch is refused, both before and after the partition has opened the next transaction.
+    assert_eq!(producer.add(&mut wire, ORDERS, 0).await, "NONE");
+    let refused = "OUT_OF_ORDER_SEQUENCE_NUMBER";
+    assert_eq!(rewound.produce(&mut wire, ORDERS, 0, "new").await, refused);
+    let mut retrying = producer.clone();
+    producer.send(&mut wire, ORDERS, 0, "once").await;
+    let broker = TestBroker::start_on(broker.kill().await, |_| {}).await;
+    let mut wire = loaded(&broker).await;
+    assert_eq!(rewound.produce(&mut wire, ORDERS, 0, "new").await, refused);
+
+    retrying.send(&mut wire, ORDERS, 0, "once").await;
+    assert_eq!(producer.end(&mut wire, true).await, "NONE");
+    assert_eq!(committed(&mut wire, ORDERS, 0).await, only("once"));
+}
+
+#[tokio::test]
 async fn an_end_whose_response_was_lost_can_be_repeated_also_after_a_kill() {
     for is_new in [false, true] {
         let (broker, mut wire) = with_orders().await;
