@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 use self::secure::Security;
 use crate::java::{Answer, Helper, compile, older_java};
 use crate::missing;
-use crate::process::{Process, Scratch, pause_for, tail};
+use crate::process::{Process, Scratch, log_excerpt, pause_for, tail};
 use crate::service::{LazyHelper, read_note, write_note};
 use crate::webhdfs::WebHdfs;
 use crate::{Kdc, jars, net};
@@ -108,8 +108,8 @@ impl Hdfs {
     /// Starts a dedicated cluster and waits until all `DataNodes` are live and safe mode is off.
     ///
     /// # Errors
-    /// If the jars cannot be fetched, or the cluster does not start within two minutes. The error includes a
-    /// log tail.
+    /// If the jars cannot be fetched, or the cluster does not start within two minutes. The error includes an
+    /// excerpt of the log.
     pub fn start(options: &HdfsOptions) -> Result<Self> {
         Self::start_with(options, None)
     }
@@ -371,7 +371,7 @@ impl Hdfs {
     /// Waits until `datanodes` `DataNodes` are live and safe mode is off.
     ///
     /// # Errors
-    /// After two minutes, or if a process has exited. The error includes the tail of its log.
+    /// After two minutes, or if a process has exited. The error includes an excerpt of its log.
     pub fn wait_ready(&self, datanodes: usize) -> Result<()> {
         let deadline = Instant::now() + START_TIMEOUT;
         loop {
@@ -391,15 +391,15 @@ impl Hdfs {
                     bail!(
                         "{} has ended:\n{}",
                         process.name(),
-                        tail(&process.output()?, 25)
+                        log_excerpt(&process.output()?)
                     );
                 }
             }
             if Instant::now() > deadline {
                 let log = self.namenode.as_ref().map(Process::output).transpose()?;
                 bail!(
-                    "HDFS is not ready after {START_TIMEOUT:?} ({status:?}); the end of the NameNode's log:\n{}",
-                    tail(&log.unwrap_or_default(), 25)
+                    "HDFS is not ready after {START_TIMEOUT:?} ({status:?}); from the NameNode's log:\n{}",
+                    log_excerpt(&log.unwrap_or_default())
                 );
             }
             pause_for(Duration::from_millis(100));

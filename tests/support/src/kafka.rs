@@ -137,8 +137,8 @@ impl Kafka {
     /// Starts a dedicated cluster and waits until every broker is ready.
     ///
     /// # Errors
-    /// If the jars cannot be fetched, or a broker does not start within two minutes. The error includes its
-    /// log tail.
+    /// If the jars cannot be fetched, or a broker does not start within two minutes. The error includes an
+    /// excerpt of the log.
     pub fn start(options: &KafkaOptions) -> Result<Self> {
         Self::start_from(options, &jars::KAFKA.fetch()?, false)
     }

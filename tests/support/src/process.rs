@@ -199,7 +199,7 @@ impl Process {
     /// Waits until `ready` returns true.
     ///
     /// # Errors
-    /// If the program exits first, or `timeout` passes. The error includes the tail of the log.
+    /// If the program exits first, or `timeout` passes. The error includes an excerpt of the log.
     pub fn wait_ready(
         &self,
         timeout: Duration,
@@ -219,8 +219,8 @@ impl Process {
                 pause_for(Duration::from_millis(50));
                 continue;
             };
-            let last_lines = tail(&self.output()?, 25);
-            bail!("{} {trouble}; the end of its log:\n{last_lines}", self.name);
+            let log = log_excerpt(&self.output()?);
+            bail!("{} {trouble}; from its log:\n{log}", self.name);
         }
     }
 
@@ -355,6 +355,28 @@ pub fn tail(text: &str, lines: usize) -> String {
     let all: Vec<&str> = text.lines().collect();
     let from = all.len().saturating_sub(lines);
     all.get(from..).unwrap_or_default().join("\n")
+}
+
+/// Returns the first errors of a server's log, followed by its last lines.
+///
+/// A Java server logs its whole shutdown after a fatal error, so the last lines alone often lack the cause.
+pub(crate) fn log_excerpt(log: &str) -> String {
+    const FIRST_ERRORS: usize = 10;
+    const LAST_LINES: usize = 25;
+
+    let lines = Vec::from_iter(log.lines());
+    let (earlier, last) = lines.split_at(lines.len().saturating_sub(LAST_LINES));
+    let is_error = |line: &&str| {
+        line.contains(" ERROR ") || line.contains(" FATAL ") || line.starts_with("Caused by: ")
+    };
+    let errors = earlier.iter().copied().filter(is_error).take(FIRST_ERRORS);
+
+    let mut excerpt = Vec::from_iter(errors);
+    if !earlier.is_empty() {
+        excerpt.push("...");
+    }
+    excerpt.extend(last);
+    excerpt.join("\n")
 }
 
 /// The one place that blocks a thread: this crate's polling is synchronous.

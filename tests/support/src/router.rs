@@ -9,7 +9,7 @@ use anyhow::{Context, Result, bail};
 use crate::hdfs::{LOG4J, configuration, owned};
 use crate::java::older_java;
 use crate::postgres::output_of;
-use crate::process::{Process, Scratch, tail};
+use crate::process::{Process, Scratch, log_excerpt};
 use crate::{Hdfs, jars, net, wait_until};
 
 const START_TIMEOUT: Duration = Duration::from_secs(120);
@@ -99,7 +99,7 @@ impl Router {
         drop(wait_until(START_TIMEOUT, || {
             !router.process.is_running() || list().is_ok()
         }));
-        let log = tail(&router.process.output()?, 25);
+        let log = log_excerpt(&router.process.output()?);
         list().with_context(|| format!("the router has not started:\n{log}"))?;
         Ok(router)
     }

@@ -1,6 +1,7 @@
 //! The real services start, respond, survive injected faults, and clean up after themselves.
 
 use std::io::{BufRead, BufReader, ErrorKind};
+use std::net::TcpListener;
 use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
@@ -218,6 +219,18 @@ fn a_service_that_cannot_start_shows_its_log() {
     };
     let error = format!("{:#}", Kafka::start(&options).unwrap_err());
     assert!(error.contains("log.segment.bytes"), "{error}");
+}
+
+#[test]
+#[ignore = "starts Kafka three times: tests/long services"]
+fn long_services_kafka_reports_a_port_that_is_taken() {
+    let taken = TcpListener::bind("127.0.0.1:0").unwrap();
+    let options = KafkaOptions {
+        listeners: vec![("PLAINTEXT2", taken.local_addr().unwrap().port())],
+        ..KafkaOptions::default()
+    };
+    let error = format!("{:#}", Kafka::start(&options).unwrap_err());
+    assert!(error.contains("Address already in use"), "{error}");
 }
 
 /// Mimics `tests/run`: one process owns the services, tests run in others, and killing the run stops the
