@@ -3,6 +3,7 @@
 mod files;
 mod flags;
 mod hits;
+mod names;
 mod search;
 mod sections;
 mod synonyms;
@@ -13,7 +14,7 @@ use std::sync::LazyLock;
 use clap::{Args, CommandFactory as _};
 use loader_pipeline::error::NEXT_LINE;
 
-use self::search::Index;
+use self::search::{Hit, Index};
 use self::sections::{Section, words};
 use super::{Cli, examples, out};
 use crate::failure::{Failure, Outcome};
@@ -98,6 +99,7 @@ fn list() -> std::io::Result<()> {
 
 /// Returns the page, the command's help or the section that the query names, or else the results of a search.
 fn find(query: &str) -> Result<String, Failure> {
+    let query = query.strip_suffix(" --help").unwrap_or(query);
     let mut sections = sections::all(&PAGES);
     let is_addressed =
         |section: &&Section| query.contains('/') && section.address().eq_ignore_ascii_case(query);
@@ -115,11 +117,10 @@ fn find(query: &str) -> Result<String, Failure> {
     let index = Index::new(&sections);
     let found = index.search(query);
     if let Some(help) = help(query) {
-        let others = found
-            .hits
-            .iter()
-            .filter(|hit| ![flags::PAGE, "commands"].contains(&hit.section.page));
-        return Ok(format!("{help}\nSee also:\n{}", hits::list(others.take(3))));
+        return Ok(help + &see_also(&found.hits));
+    }
+    if let Some(commands) = names::in_query(query).and_then(|flag| flags::commands_with(&flag)) {
+        return Ok(commands + &see_also(&found.hits));
     }
     if found.hits.is_empty() {
         return Err(not_found(query, &index));
@@ -134,6 +135,16 @@ fn find(query: &str) -> Result<String, Failure> {
         "The best sections for `{}`{unknown}:\n{list}",
         found.words.join(" ")
     ))
+}
+
+/// Lists the best sections of the manual that add to a command's help, if there are any.
+fn see_also(found: &[Hit]) -> String {
+    let repeats_help = |hit: &Hit| [flags::PAGE, "commands"].contains(&hit.section.page);
+    let others = found.iter().filter(|hit| !repeats_help(hit));
+    match hits::list(others.take(3)) {
+        list if list.is_empty() => list,
+        list => format!("\nSee also:\n{list}"),
+    }
 }
 
 /// Returns the text of the page that a name or link refers to.

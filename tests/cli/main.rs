@@ -3,6 +3,7 @@
 mod cat;
 mod cluster;
 mod config;
+mod docs;
 mod operator;
 mod output;
 mod produce;

@@ -4,8 +4,8 @@ use std::sync::LazyLock;
 
 use clap::{Arg, ArgAction, Command, CommandFactory as _};
 
-use super::Cli;
 use super::sections::{self, Section};
+use super::{Cli, names};
 
 /// The name of that page. It cannot be printed, so a result points to the command's help instead.
 pub(super) const PAGE: &str = "flags";
@@ -20,6 +20,25 @@ static TEXT: LazyLock<String> = LazyLock::new(|| {
 pub(super) fn sections() -> impl Iterator<Item = Section> {
     let all = sections::all(&[(PAGE, TEXT.as_str())]).into_iter();
     all.filter(|section| section.heading != section.title)
+}
+
+/// Lists the commands that have the flag, if there are any.
+pub(super) fn commands_with(flag: &str) -> Option<String> {
+    let has_flag = |section: &Section| {
+        let mut arguments = section
+            .body
+            .lines()
+            .filter_map(|row| row.strip_prefix("| `"));
+        arguments.any(|row| {
+            row.split('`')
+                .next()
+                .is_some_and(|usage| names::mentions(usage, flag))
+        })
+    };
+    let line = |section: Section| format!("  logferry {} --help\n", section.heading);
+    let lines = String::from_iter(sections().filter(has_flag).map(line));
+    (!lines.is_empty())
+        .then(|| format!("The help of these commands describes `{flag}`:\n\n{lines}"))
 }
 
 /// Describes the commands below `parent`, each under its whole name, which begins with `prefix`.

@@ -1,7 +1,7 @@
 //! Prints the sections that a search has found.
 
-use super::flags;
 use super::search::{Hit, stems, without_links};
+use super::{flags, names};
 use crate::cli::help;
 
 /// The most sections that a search lists.
@@ -18,7 +18,15 @@ pub(super) fn list<'a>(hits: impl Iterator<Item = &'a Hit>) -> String {
         } else {
             format!("{} > {}", section.title, section.heading)
         };
-        let context = context(section.body, &hit.terms);
+
+        // A heading that is followed at once by another one has only the text of its subsections.
+        let has_body = !section.body.trim().is_empty();
+        let text = if has_body { section.body } else { section.text };
+        let context = match &hit.name {
+            Some(name) => context(text, |part| names::mentions(part, name).into()),
+            None => context(text, |part| count_terms(part, &hit.terms)),
+        };
+
         let arguments = if section.page == flags::PAGE {
             format!("{} --help", section.heading)
         } else {
@@ -29,15 +37,22 @@ pub(super) fn list<'a>(hits: impl Iterator<Item = &'a Hit>) -> String {
     hits.take(MAX_HITS).map(entry).collect()
 }
 
-/// Returns the part of the body that has most of the terms, short enough for one line.
-fn context(body: &str, terms: &[String]) -> String {
+fn count_terms(text: &str, terms: &[String]) -> usize {
+    let stems = stems(text);
+    terms.iter().filter(|term| stems.contains(term)).count()
+}
+
+/// Returns the part of the body that has most matches, short enough for one line.
+fn context(body: &str, matches: impl Fn(&str) -> usize) -> String {
     // Prose is wrapped anywhere, so its sentences are the candidates, beside the rows of tables and the lines of code.
     let mut candidates = Vec::new();
     for paragraph in without_links(body).split("\n\n").map(str::trim) {
         if paragraph.starts_with('|') || paragraph.starts_with("```") {
-            let lines = paragraph.lines().filter(|line| !line.starts_with("```"));
+            let has_header = paragraph.contains("\n|---");
+            let lines = paragraph.lines().skip(if has_header { 2 } else { 0 });
+            let lines = lines.filter(|line| !line.starts_with("```"));
             candidates.extend(lines.map(|line| line.trim_matches(['|', ' ']).to_owned()));
-        } else {
+        } else if !paragraph.is_empty() && !paragraph.starts_with('#') {
             candidates.extend(
                 paragraph
                     .replace('\n', " ")
@@ -47,10 +62,6 @@ fn context(body: &str, terms: &[String]) -> String {
         }
     }
 
-    let matches = |text: &str| {
-        let stems = stems(text);
-        terms.iter().filter(|term| stems.contains(term)).count()
-    };
     let best = candidates.iter().rev().max_by_key(|text| matches(text));
     let words = Vec::from_iter(best.into_iter().flat_map(|text| text.split_whitespace()));
 
@@ -79,23 +90,30 @@ fn context(body: &str, terms: &[String]) -> String {
 mod tests {
     use super::*;
 
+    fn context_of(body: &str, query: &str) -> String {
+        context(body, |part| count_terms(part, &stems(query)))
+    }
+
     #[test]
     fn the_context_is_the_sentence_or_the_row_with_most_of_the_words() {
         let body = "Loads run. A [lease](a.md) ends\nafter its timeout. Good.\n\n| `a` | One. |\n| `lease` | Two. |\n";
         assert_eq!(
-            context(body, &stems("lease timeout")),
+            context_of(body, "lease timeout"),
             "A lease ends after its timeout."
         );
-        assert_eq!(context(body, &stems("two")), "`lease` | Two.");
-        assert_eq!(context(body, &stems("absent")), "Loads run.");
+        assert_eq!(context_of(body, "two"), "`lease` | Two.");
+        assert_eq!(context_of(body, "absent"), "Loads run.");
+    }
+
+    #[test]
+    fn the_context_is_neither_a_heading_nor_the_header_of_a_table() {
+        let text = "# Codes\n\n| Code | Meaning |\n|---|---|\n| 2 | The usage is wrong. |\n";
+        assert_eq!(context_of(text, "code"), "2 | The usage is wrong.");
     }
 
     #[test]
     fn a_long_sentence_is_cut_around_the_word() {
-        let line = context(
-            &format!("{0}lease {0}", "wörd ".repeat(50)),
-            &stems("lease"),
-        );
+        let line = context_of(&format!("{0}lease {0}", "wörd ".repeat(50)), "lease");
         assert!(
             line.starts_with("… wörd") && line.contains("lease") && line.ends_with('…'),
             "{line}"

@@ -5,9 +5,9 @@
 
 use std::collections::BTreeMap;
 
-use super::flags;
 use super::sections::{Section, words};
 use super::synonyms::SYNONYMS;
+use super::{flags, names};
 
 /// BM25's usual parameters: how soon repetitions stop counting, and how much a section's length counts.
 const SATURATION: f64 = 1.2;
@@ -48,6 +48,8 @@ pub(super) struct Hit {
     pub(super) section: Section,
     /// The stems that have found the section.
     pub(super) terms: Vec<String>,
+    /// The flag or the variable that was searched, which the section mentions.
+    pub(super) name: Option<String>,
     score: f64,
 }
 
@@ -117,7 +119,7 @@ impl Index {
     pub(super) fn search(&self, query: &str) -> Found {
         let mut known = Vec::new();
         let mut unknown = Vec::new();
-        for word in words(query) {
+        for word in words(&spelt_out(query)) {
             match self.corrected(&word) {
                 Some(corrected) => known.push(corrected),
                 None => unknown.push(word),
@@ -137,6 +139,17 @@ impl Index {
         hits.sort_by(|one, other| other.score.total_cmp(&one.score));
         let mut seen = std::collections::BTreeSet::new();
         hits.retain(|hit| seen.insert(hit.section.address()));
+
+        // The flag of another program is still searched by its words.
+        if let Some(name) = names::in_query(query) {
+            let has_name = |hit: &Hit| names::mentions(hit.section.body, &name);
+            if hits.iter().any(has_name) {
+                hits.retain(has_name);
+                hits.iter_mut()
+                    .for_each(|hit| hit.name = Some(name.clone()));
+                known = vec![query.to_owned()];
+            }
+        }
         Found {
             words: known,
             unknown,
@@ -175,9 +188,15 @@ impl Index {
         } else {
             (word.len() / 4).min(2)
         };
+
+        // Two edits that change the first letter rather make another word, as `incident` for `accident`.
+        let is_likely = |known: &&str| {
+            known.chars().next() == word.chars().next() || strsim::osa_distance(word, known) == 1
+        };
         self.near(word, edits)
-            .first()
-            .map(|known| (*known).to_owned())
+            .into_iter()
+            .find(is_likely)
+            .map(str::to_owned)
     }
 
     fn rank(&self, terms: &[String]) -> Vec<Hit> {
@@ -189,6 +208,7 @@ impl Index {
             (score > 0.0).then(|| Hit {
                 section: entry.section,
                 terms: terms.to_vec(),
+                name: None,
                 score,
             })
         };
@@ -249,6 +269,18 @@ impl Entry {
             .find(|(end, _)| self.section.page.ends_with(end));
         score * (matched / total).powi(2) * minor.map_or(1.0, |(_, share)| *share)
     }
+}
+
+/// Writes contractions and the prefix `re-` as the manual does, so that they leave no fragments such as `t`.
+fn spelt_out(query: &str) -> String {
+    let spell = |word: &str| match word {
+        "can't" => "cannot".to_owned(),
+        _ if word.ends_with("n't") => "not".to_owned(),
+        _ if word.starts_with("re-") => word.replacen('-', "", 1),
+        _ => word.trim_end_matches("'s").to_owned(),
+    };
+    let query = query.to_lowercase().replace('’', "'");
+    Vec::from_iter(query.split_whitespace().map(spell)).join(" ")
 }
 
 /// Returns the stems of the links' texts, by the address of the section to which they lead.
@@ -386,6 +418,21 @@ mod tests {
         ] {
             assert_eq!(found(query)[0], "loads/rejected-records", "{query}");
         }
+    }
+
+    #[test]
+    fn contractions_leave_no_fragments() {
+        assert_eq!(
+            spelt_out("Can't re-run Kafka's job"),
+            "cannot rerun kafka job"
+        );
+        assert_eq!(spelt_out("won’t load"), "not load");
+    }
+
+    #[test]
+    fn a_word_is_not_corrected_into_its_opposite() {
+        assert_eq!(found("unmerging"), [""; 0]);
+        assert_eq!(found("nerging"), found("merging"));
     }
 
     #[test]

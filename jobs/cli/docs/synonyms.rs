@@ -8,13 +8,14 @@ pub(super) const SYNONYMS: &[(&str, &str)] = &[
         "rejected records",
     ),
     ("rollback, roll back, revert, reprocess", "rewind"),
-    ("reload, re-ingest", "undo a load"),
+    ("reload, reingest, rerun", "undo a load"),
     (
         "auto.offset.reset, start offset, starting offset, from beginning",
         "source start",
     ),
     (
-        "offset out of range, offsetoutofrange, data loss",
+        "offset out of range, offsetoutofrange, data loss, recreated topic, topic recreated, topic deleted and created, \
+         retention expired, records expired, unread offsets, offsets are gone",
         "accepting a gap",
     ),
     (
@@ -77,16 +78,33 @@ pub(super) const SYNONYMS: &[(&str, &str)] = &[
     ),
     ("ttl, purge", "expire old data"),
     (
-        "schema evolution, schema change, schema drift, new field",
+        "schema evolution, schema change, schema drift, new field, changed type",
         "changing data",
     ),
     ("flatten, nested json, nested fields", "paths"),
-    ("concurrent runs, overlapping, lock file, flock", "overlap"),
+    (
+        "concurrent runs, overlapping, lock file, flock, load twice",
+        "overlap",
+    ),
     ("crontab, scheduler", "schedule cron"),
     ("s3, aws, gcs, ceph", "object storage"),
     ("hms", "metastore"),
     ("avroconverter", "avro"),
-    ("stale lock", "dead runs"),
+    (
+        "stale lock, killed load, crashed load, interrupted load, resume load",
+        "dead runs",
+    ),
+    ("deleted run, missing run", "lost runs"),
+    (
+        "corrupt file, missing records, missing rows",
+        "verify dataset",
+    ),
+    ("undelete, restore deleted topic", "a deleted topic"),
+    (
+        "connection refused, cannot connect, broker down, kafka down",
+        "cannot connect to",
+    ),
+    ("wrong cluster", "several clusters"),
     ("export to csv, export to json", "sql output"),
     ("data freshness", "status"),
     (
