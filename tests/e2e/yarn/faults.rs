@@ -191,7 +191,8 @@ fn long_yarn_mistakes() {
     job.edit("[limits]", "[limits]\ntime_budget = '60s'");
     let (load, task) = site.caught_loading(&job);
     crate::harness::pause(std::time::Duration::from_secs(60));
-    // A task that had already finished is killed with its application. If it had not, the rows below are missing.
+    // The process may be gone, because a finished task is killed with its application. If it was killed before it
+    // finished, the row count below fails.
     send(task.pid, Signal::CONT).ok();
     let load = ended(load);
     // The second task may still finish while the application is being killed.

@@ -13,8 +13,9 @@ use serde_json::{Value, json};
 
 use self::secure::Security;
 use crate::java::{Answer, Helper, compile, older_java};
+use crate::logs::log_excerpt;
 use crate::missing;
-use crate::process::{Process, Scratch, log_excerpt, pause_for, tail};
+use crate::process::{Process, Scratch, pause_for, tail};
 use crate::service::{LazyHelper, read_note, write_note};
 use crate::webhdfs::WebHdfs;
 use crate::{Kdc, jars, net};

@@ -26,6 +26,7 @@ mod java;
 mod kafka;
 mod kdc;
 mod kms;
+mod logs;
 mod metastore;
 mod missing;
 mod net;

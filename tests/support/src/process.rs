@@ -20,6 +20,7 @@ use anyhow::{Context, Result, bail, ensure};
 use rustix::process::{Pid, Signal, kill_process};
 
 use crate::Missing;
+use crate::logs::log_excerpt;
 
 /// fd 3 is the owner's pipe, and fd 4 reports the pid to the owner. The watcher runs alongside the child, and
 /// exits when the pipe closes or the child exits.
@@ -355,28 +356,6 @@ pub fn tail(text: &str, lines: usize) -> String {
     let all: Vec<&str> = text.lines().collect();
     let from = all.len().saturating_sub(lines);
     all.get(from..).unwrap_or_default().join("\n")
-}
-
-/// Returns the first errors of a server's log, followed by its last lines.
-///
-/// A Java server logs its whole shutdown after a fatal error, so the last lines alone often lack the cause.
-pub(crate) fn log_excerpt(log: &str) -> String {
-    const FIRST_ERRORS: usize = 10;
-    const LAST_LINES: usize = 25;
-
-    let lines = Vec::from_iter(log.lines());
-    let (earlier, last) = lines.split_at(lines.len().saturating_sub(LAST_LINES));
-    let is_error = |line: &&str| {
-        line.contains(" ERROR ") || line.contains(" FATAL ") || line.starts_with("Caused by: ")
-    };
-    let errors = earlier.iter().copied().filter(is_error).take(FIRST_ERRORS);
-
-    let mut excerpt = Vec::from_iter(errors);
-    if !earlier.is_empty() {
-        excerpt.push("...");
-    }
-    excerpt.extend(last);
-    excerpt.join("\n")
 }
 
 /// The one place that blocks a thread: this crate's polling is synchronous.

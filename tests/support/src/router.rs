@@ -8,8 +8,9 @@ use anyhow::{Context, Result, bail};
 
 use crate::hdfs::{LOG4J, configuration, owned};
 use crate::java::older_java;
+use crate::logs::log_excerpt;
 use crate::postgres::output_of;
-use crate::process::{Process, Scratch, log_excerpt};
+use crate::process::{Process, Scratch};
 use crate::{Hdfs, jars, net, wait_until};
 
 const START_TIMEOUT: Duration = Duration::from_secs(120);
