@@ -7,6 +7,7 @@ mod names;
 mod search;
 mod sections;
 mod synonyms;
+mod vocabulary;
 
 use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
@@ -15,7 +16,7 @@ use clap::{Args, CommandFactory as _};
 use loader_pipeline::error::NEXT_LINE;
 
 use self::search::{Hit, Index};
-use self::sections::{Section, words};
+use self::sections::Section;
 use super::{Cli, examples, out};
 use crate::failure::{Failure, Outcome};
 
@@ -99,7 +100,11 @@ fn list() -> std::io::Result<()> {
 
 /// Returns the page, the command's help or the section that the query names, or else the results of a search.
 fn find(query: &str) -> Result<String, Failure> {
-    let query = query.strip_suffix(" --help").unwrap_or(query);
+    // Some commands share their name with a page, so `topics --help` is how to ask for the command.
+    if let Some(help) = query.strip_suffix(" --help").and_then(help) {
+        return Ok(help);
+    }
+
     let mut sections = sections::all(&PAGES);
     let is_addressed =
         |section: &&Section| query.contains('/') && section.address().eq_ignore_ascii_case(query);
@@ -119,11 +124,13 @@ fn find(query: &str) -> Result<String, Failure> {
     if let Some(help) = help(query) {
         return Ok(help + &see_also(&found.hits));
     }
-    if let Some(commands) = names::in_query(query).and_then(|flag| flags::commands_with(&flag)) {
-        return Ok(commands + &see_also(&found.hits));
+    let flag = names::in_query(query).unwrap_or_default();
+    let commands = flags::commands_with(&flag);
+    if !commands.is_empty() {
+        return Ok(hits::commands(&flag, &commands) + &see_also(&found.hits));
     }
     if found.hits.is_empty() {
-        return Err(not_found(query, &index));
+        return Err(not_found(query, &found.unknown, &index));
     }
 
     let unknown = match found.unknown.as_slice() {
@@ -165,12 +172,11 @@ fn help(query: &str) -> Option<String> {
     Some(command.render_long_help().to_string())
 }
 
-/// Suggests the words that are spelt most like those of the query, and lists the pages.
-fn not_found(query: &str, index: &Index) -> Failure {
-    let words = words(query);
-    let near = words
+/// Suggests the words that are spelt most like the query's unknown words, and lists the pages.
+fn not_found(query: &str, unknown: &[String], index: &Index) -> Failure {
+    let near = unknown
         .iter()
-        .flat_map(|word| index.near(word, (word.len() / 2).min(3)));
+        .flat_map(|word| index.vocabulary.near(word, (word.len() / 2).min(3)));
     let near = Vec::from_iter(near.take(MAX_SUGGESTIONS));
     let mut remedy = if near.is_empty() {
         "read one of these pages with `logferry docs PAGE`:".to_owned()

@@ -20,7 +20,7 @@ fn docs_prints_a_page_or_the_help_of_a_command() {
         let usage = format!("Usage: logferry {} ", command.join(" "));
         assert!(docs(command).contains(&usage), "{usage}");
     }
-    assert_eq!(docs(&["rewind", "--help"]), docs(&["rewind"]));
+    assert!(docs(&["topics", "--help"]).contains("Usage: logferry topics "));
 }
 
 /// Returns the arguments that print each section that a search lists.
@@ -118,7 +118,12 @@ fn docs_prints_each_section_that_it_lists() {
 
 #[test]
 fn docs_forgives_spelling_case_and_punctuation() {
-    for query in ["Kerberos TICKET", "kerbreos tikcet", "(kerberos.*ticket[?"] {
+    for query in [
+        "Kerberos TICKET",
+        "kerbreos tikcet",
+        "kerb ticket",
+        "(kerberos.*ticket[?",
+    ] {
         assert_eq!(found(query), found("kerberos ticket"), "{query}");
     }
 }

@@ -4,8 +4,8 @@ use std::sync::LazyLock;
 
 use clap::{Arg, ArgAction, Command, CommandFactory as _};
 
+use super::Cli;
 use super::sections::{self, Section};
-use super::{Cli, names};
 
 /// The name of that page. It cannot be printed, so a result points to the command's help instead.
 pub(super) const PAGE: &str = "flags";
@@ -22,23 +22,25 @@ pub(super) fn sections() -> impl Iterator<Item = Section> {
     all.filter(|section| section.heading != section.title)
 }
 
-/// Lists the commands that have the flag, if there are any.
-pub(super) fn commands_with(flag: &str) -> Option<String> {
-    let has_flag = |section: &Section| {
-        let mut arguments = section
-            .body
-            .lines()
-            .filter_map(|row| row.strip_prefix("| `"));
-        arguments.any(|row| {
-            row.split('`')
-                .next()
-                .is_some_and(|usage| names::mentions(usage, flag))
-        })
-    };
-    let line = |section: Section| format!("  logferry {} --help\n", section.heading);
-    let lines = String::from_iter(sections().filter(has_flag).map(line));
-    (!lines.is_empty())
-        .then(|| format!("The help of these commands describes `{flag}`:\n\n{lines}"))
+/// Returns the whole names of the commands that have the flag, such as `--to`.
+pub(super) fn commands_with(flag: &str) -> Vec<String> {
+    flag.strip_prefix("--")
+        .map_or_default(|long| commands_below(&Cli::command(), long))
+}
+
+/// The parent must not have been built, or its subcommands would repeat its global flags.
+fn commands_below(parent: &Command, long: &str) -> Vec<String> {
+    let mut names = Vec::new();
+    for command in parent.get_subcommands().filter(|one| !one.is_hide_set()) {
+        let name = command.get_name();
+        let mut shown = command.get_arguments().filter(|arg| !arg.is_hide_set());
+        if shown.any(|arg| arg.get_long() == Some(long)) {
+            names.push(name.to_owned());
+        }
+        let below = commands_below(command, long);
+        names.extend(below.iter().map(|below| format!("{name} {below}")));
+    }
+    names
 }
 
 /// Describes the commands below `parent`, each under its whole name, which begins with `prefix`.

@@ -1,6 +1,7 @@
 //! Prints the sections that a search has found.
 
-use super::search::{Hit, stems, without_links};
+use super::search::{Hit, without_links};
+use super::vocabulary::stems;
 use super::{flags, names};
 use crate::cli::help;
 
@@ -35,6 +36,13 @@ pub(super) fn list<'a>(hits: impl Iterator<Item = &'a Hit>) -> String {
         format!("\n{place}\n  {context}\n  logferry {arguments}\n")
     };
     hits.take(MAX_HITS).map(entry).collect()
+}
+
+/// Lists the commands whose help describes a flag.
+pub(super) fn commands(flag: &str, commands: &[String]) -> String {
+    let line = |command| format!("  logferry {command} --help\n");
+    let lines = String::from_iter(commands.iter().map(line));
+    format!("The help of these commands describes `{flag}`:\n\n{lines}")
 }
 
 fn count_terms(text: &str, terms: &[String]) -> usize {

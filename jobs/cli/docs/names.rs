@@ -2,7 +2,10 @@
 
 /// Returns the flag or the variable that is the whole query, in lower case and without a value.
 pub(super) fn in_query(query: &str) -> Option<String> {
-    let name = query.trim().split('=').next()?.to_lowercase();
+    let [word] = Vec::from_iter(query.split_whitespace())[..] else {
+        return None;
+    };
+    let name = word.split('=').next()?.to_lowercase();
     let has_prefix = name.starts_with("--") || name.starts_with("logferry_");
     (has_prefix && name.chars().all(is_part_of_name)).then_some(name)
 }
@@ -25,7 +28,7 @@ mod tests {
     fn only_a_lone_flag_or_variable_is_a_name() {
         assert_eq!(in_query("--To=3").as_deref(), Some("--to"));
         assert_eq!(in_query("LOGFERRY_LOG").as_deref(), Some("logferry_log"));
-        for query in ["to", "max_past", "--to rewind", ""] {
+        for query in ["to", "max_past", "--to rewind", "--to=3 rewind", ""] {
             assert_eq!(in_query(query), None, "{query}");
         }
     }

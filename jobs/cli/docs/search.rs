@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 
 use super::sections::{Section, words};
 use super::synonyms::SYNONYMS;
+use super::vocabulary::{Vocabulary, stem, stems};
 use super::{flags, names};
 
 /// BM25's usual parameters: how soon repetitions stop counting, and how much a section's length counts.
@@ -67,19 +68,18 @@ struct Entry {
 
 pub(super) struct Index {
     entries: Vec<Entry>,
-    /// How often each word occurs.
-    vocabulary: BTreeMap<String, usize>,
+    pub(super) vocabulary: Vocabulary,
     average_length: f64,
 }
 
 impl Index {
     pub(super) fn new(sections: &[Section]) -> Self {
-        let mut vocabulary = BTreeMap::new();
+        let mut vocabulary = Vocabulary::default();
         let mut read = |text: &str| {
             let words = words(&without_links(text));
             let stems = Vec::from_iter(words.iter().map(|word| stem(word)));
             for word in words {
-                *vocabulary.entry(word).or_default() += 1;
+                vocabulary.add(word, 1);
             }
             stems
         };
@@ -105,7 +105,7 @@ impl Index {
         let entries: Vec<Entry> = sections.iter().map(entry).collect();
 
         for word in SYNONYMS.iter().flat_map(|(typed, _)| words(typed)) {
-            vocabulary.entry(word).or_default();
+            vocabulary.add(word, 0);
         }
         let length: usize = entries.iter().map(|entry| entry.body.len()).sum();
         let average_length = real(length.max(1)) / real(entries.len().max(1));
@@ -117,14 +117,7 @@ impl Index {
     }
 
     pub(super) fn search(&self, query: &str) -> Found {
-        let mut known = Vec::new();
-        let mut unknown = Vec::new();
-        for word in words(&spelt_out(query)) {
-            match self.corrected(&word) {
-                Some(corrected) => known.push(corrected),
-                None => unknown.push(word),
-            }
-        }
+        let (mut known, unknown) = self.vocabulary.read(query);
         let typed = Vec::from_iter(known.iter().map(|word| stem(word)));
 
         // The scores of different wordings are not comparable, so the best section of each gets the same score.
@@ -140,14 +133,14 @@ impl Index {
         let mut seen = std::collections::BTreeSet::new();
         hits.retain(|hit| seen.insert(hit.section.address()));
 
-        // The flag of another program is still searched by its words.
+        // Keep only the sections that mention the flag or variable. If none does, keep the results for its words.
         if let Some(name) = names::in_query(query) {
             let has_name = |hit: &Hit| names::mentions(hit.section.body, &name);
             if hits.iter().any(has_name) {
                 hits.retain(has_name);
                 hits.iter_mut()
                     .for_each(|hit| hit.name = Some(name.clone()));
-                known = vec![query.to_owned()];
+                known = vec![name];
             }
         }
         Found {
@@ -155,48 +148,6 @@ impl Index {
             unknown,
             hits,
         }
-    }
-
-    /// Lists the manual's words that are at most `edits` away from `word`: the nearest first, and then the commonest.
-    pub(super) fn near(&self, word: &str, edits: usize) -> Vec<&str> {
-        let mut near = Vec::new();
-        for (known, count) in &self.vocabulary {
-            if known.len().abs_diff(word.len()) <= edits {
-                near.push((
-                    strsim::osa_distance(word, known),
-                    std::cmp::Reverse(count),
-                    known.as_str(),
-                ));
-            }
-        }
-        near.retain(|(distance, ..)| *distance <= edits);
-        near.sort_unstable();
-        near.into_iter().map(|(.., known)| known).collect()
-    }
-
-    /// Returns the word if the manual has some form of it, or else the word that was probably meant.
-    fn corrected(&self, word: &str) -> Option<String> {
-        let wanted = stem(word);
-        let is_form = |known: &String| known.starts_with(&wanted) && stem(known) == wanted;
-        if self.vocabulary.contains_key(word) || self.vocabulary.keys().any(is_form) {
-            return Some(word.to_owned());
-        }
-
-        // Another number is never what was meant.
-        let edits = if word.contains(|c: char| c.is_ascii_digit()) {
-            0
-        } else {
-            (word.len() / 4).min(2)
-        };
-
-        // Two edits that change the first letter rather make another word, as `incident` for `accident`.
-        let is_likely = |known: &&str| {
-            known.chars().next() == word.chars().next() || strsim::osa_distance(word, known) == 1
-        };
-        self.near(word, edits)
-            .into_iter()
-            .find(is_likely)
-            .map(str::to_owned)
     }
 
     fn rank(&self, terms: &[String]) -> Vec<Hit> {
@@ -271,18 +222,6 @@ impl Entry {
     }
 }
 
-/// Writes contractions and the prefix `re-` as the manual does, so that they leave no fragments such as `t`.
-fn spelt_out(query: &str) -> String {
-    let spell = |word: &str| match word {
-        "can't" => "cannot".to_owned(),
-        _ if word.ends_with("n't") => "not".to_owned(),
-        _ if word.starts_with("re-") => word.replacen('-', "", 1),
-        _ => word.trim_end_matches("'s").to_owned(),
-    };
-    let query = query.to_lowercase().replace('’', "'");
-    Vec::from_iter(query.split_whitespace().map(spell)).join(" ")
-}
-
 /// Returns the stems of the links' texts, by the address of the section to which they lead.
 fn link_texts(sections: &[Section]) -> BTreeMap<String, Vec<String>> {
     let mut texts = BTreeMap::<_, Vec<_>>::new();
@@ -336,28 +275,6 @@ fn without_fillers(terms: &[String]) -> Vec<String> {
         return terms.to_vec();
     }
     telling
-}
-
-pub(super) fn stems(text: &str) -> Vec<String> {
-    words(text).iter().map(|word| stem(word)).collect()
-}
-
-/// Removes the ending of an English word, so that `merge`, `merges`, `merged` and `merging` are one term.
-fn stem(word: &str) -> String {
-    let mut stem = word;
-    for endings in [&["s"][..], &["ing", "ed", "ion"], &["e"], &["y", "i"]] {
-        let shorter = endings.iter().find_map(|ending| stem.strip_suffix(ending));
-        stem = shorter.filter(|shorter| shorter.len() >= 3).unwrap_or(stem);
-    }
-
-    // `overlapping` has one more `p` than `overlap`.
-    match stem.as_bytes() {
-        [_, _, .., one, other] if one == other && one.is_ascii_alphabetic() => {
-            stem.split_at(stem.len() - 1).0
-        }
-        _ => stem,
-    }
-    .to_owned()
 }
 
 /// Replaces each Markdown link by its text.
@@ -418,21 +335,6 @@ mod tests {
         ] {
             assert_eq!(found(query)[0], "loads/rejected-records", "{query}");
         }
-    }
-
-    #[test]
-    fn contractions_leave_no_fragments() {
-        assert_eq!(
-            spelt_out("Can't re-run Kafka's job"),
-            "cannot rerun kafka job"
-        );
-        assert_eq!(spelt_out("won’t load"), "not load");
-    }
-
-    #[test]
-    fn a_word_is_not_corrected_into_its_opposite() {
-        assert_eq!(found("unmerging"), [""; 0]);
-        assert_eq!(found("nerging"), found("merging"));
     }
 
     #[test]
