@@ -24,6 +24,7 @@ use broker_client::protocol::ids::{TopicId, TopicName};
 use broker_client::protocol::record::RecordBatch;
 use broker_client::protocol::topic_settings::INHERITED_PREFIX;
 use broker_client::{Client, CommittedOffset, TopicMetadata, TopicSetting};
+use broker_common::causes::in_full;
 use broker_common::sync::Mutex;
 use mirror::{
     Followed, GroupOffsets, LARGEST_BATCH, SourceTopic, Standing, Target, TargetError,
@@ -205,7 +206,7 @@ impl Kafka {
         } else {
             client.create_partitions(name, count).await
         };
-        made.map_err(|error| write_error(&error))?;
+        made.map_err(|error| making_error(&error))?;
         let end = Instant::now() + MADE_WITHIN;
         while Instant::now() < end {
             if let Some(there) = self.find(name).await?.filter(is_enough) {
@@ -277,6 +278,19 @@ impl Kafka {
             }
         }
         Ok(left_out)
+    }
+}
+
+/// Judges a failure to create or grow a topic.
+///
+/// The brokers learn of a change a moment after the controller, so the topic or its partitions may exist although the
+/// metadata lacked them. The next attempt finds them, and checks them for foreign data.
+fn making_error(error: &broker_client::Error) -> TargetError {
+    match error.code() {
+        Some(ErrorCode::TopicAlreadyExists | ErrorCode::InvalidPartitions) => {
+            TargetError::Unavailable(in_full(error))
+        }
+        _ => write_error(error),
     }
 }
 
@@ -545,5 +559,22 @@ mod tests {
         assert_eq!(left_out, ["the target does not know logferry.visibility"]);
         let (changes_there, _) = changes(&there, None);
         assert_eq!(changes_there, [expected[2].clone()]);
+    }
+
+    #[test]
+    fn a_topic_that_the_metadata_lacked_is_looked_up_again() {
+        let is_retried = |code| {
+            let error = broker_client::Error::Kafka {
+                operation: "CreateTopicsRequest",
+                code,
+                topic: None,
+                partition: None,
+                message: None,
+            };
+            making_error(&error).is_retriable()
+        };
+        assert!(is_retried(ErrorCode::TopicAlreadyExists));
+        assert!(is_retried(ErrorCode::InvalidPartitions));
+        assert!(!is_retried(ErrorCode::TopicAuthorizationFailed));
     }
 }

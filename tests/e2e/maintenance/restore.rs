@@ -109,7 +109,13 @@ fn restore_through_kills(job: &Job, kills: u64, options: &[&str]) -> Value {
         let mut child = spawn(command);
         let mut log =
             std::io::BufRead::lines(std::io::BufReader::new(child.stderr.take().unwrap()));
-        assert!(log.any(|line| line.unwrap().contains("appending")));
+        let mut printed = String::new();
+        while !printed.contains("appending") {
+            let Some(line) = log.next() else {
+                panic!("attempt {kill} has ended before its first append:\n{printed}");
+            };
+            printed += &(line.unwrap() + "\n");
+        }
         pause(Duration::from_millis(kill * kill / 4));
         child.kill().unwrap();
         assert_eq!(child.wait().unwrap().code(), None);
