@@ -28,6 +28,8 @@ pub(super) fn commands_with(flag: &str) -> Vec<String> {
         .map_or_default(|long| commands_below(&Cli::command(), long))
 }
 
+/// Returns the names of the commands below `parent` that have the long flag.
+///
 /// The parent must not have been built, or its subcommands would repeat its global flags.
 fn commands_below(parent: &Command, long: &str) -> Vec<String> {
     let mut names = Vec::new();

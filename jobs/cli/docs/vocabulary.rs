@@ -8,7 +8,7 @@ use super::sections::words;
 /// A shorter beginning fits too many words.
 const MIN_BEGINNING: usize = 3;
 
-/// How often each word occurs in the manual.
+/// The manual's words, each with the number of its occurrences.
 #[derive(Default)]
 pub(super) struct Vocabulary(BTreeMap<String, usize>);
 
@@ -22,7 +22,8 @@ impl Vocabulary {
         let query = query.to_lowercase().replace('’', "'");
         let parts = query.split(|c: char| !c.is_alphanumeric() && c != '\'' && c != '-');
 
-        let (mut known, mut unknown) = (Vec::new(), Vec::new());
+        let mut known = Vec::new();
+        let mut unknown = Vec::new();
         for word in parts.flat_map(|part| words(&self.spelt_out(part))) {
             match self.corrected(&word) {
                 Some(corrected) => known.push(corrected),

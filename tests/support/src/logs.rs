@@ -28,7 +28,8 @@ mod tests {
 
     #[test]
     fn the_first_ten_errors_precede_the_last_lines() {
-        let (error, last) = ("12:00 ERROR no port\n", "12:01 INFO closed\n".repeat(25));
+        let error = "12:00 ERROR no port\n";
+        let last = "12:01 INFO closed\n".repeat(25);
         let log = format!(
             "Caused by: taken\n11:59 INFO starting\n{}{last}",
             error.repeat(20)
