@@ -15,6 +15,7 @@
 //! A reader ignores bytes after the fields that it knows. A file can therefore gain fields at its end within one
 //! version; see [`appended`].
 
+use std::convert::Infallible;
 use std::fs::{self, File, TryLockError};
 use std::io::{self, ErrorKind, Write as _};
 use std::path::{Path, PathBuf};
@@ -228,14 +229,16 @@ struct EncodeBuffer(Vec<u8>);
 
 impl postcard::ser_flavors::Flavor for EncodeBuffer {
     type Output = Vec<u8>;
+    type PushError = Infallible;
+    type FinalizeError = Infallible;
 
     #[inline]
-    fn try_push(&mut self, byte: u8) -> postcard::Result<()> {
+    fn try_push(&mut self, byte: u8) -> Result<(), Infallible> {
         self.0.push(byte);
         Ok(())
     }
 
-    fn finalize(self) -> postcard::Result<Vec<u8>> {
+    fn finalize(self) -> Result<Vec<u8>, Infallible> {
         Ok(self.0)
     }
 }

@@ -117,7 +117,7 @@ impl World {
         }
         self.ledger.observed_ms = Some(self.settings.now_ms);
         self.ledger.compact(&"t".parse().unwrap()).unwrap();
-        self.ledger = postcard::from_bytes(&postcard::to_allocvec(&self.ledger).unwrap()).unwrap();
+        self.ledger = postcard::from_bytes(&postcard::to_vec(&self.ledger).unwrap()).unwrap();
         self.ask(&Question {
             from_ms: Some(ms(0)),
             to_ms: Some(ms(minutes)),

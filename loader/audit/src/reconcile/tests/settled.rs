@@ -67,7 +67,7 @@ fn sums_give_the_same_report_or_are_known_not_to() {
         let expected = json!(world.ask(&question).unwrap());
         let mut stored = BTreeMap::new();
         let store = |start, windows: &_| {
-            postcard::to_allocvec(windows)
+            postcard::to_vec(windows)
                 .map(|bytes| drop(stored.insert(start, bytes)))
                 .map(|()| 0)
         };
