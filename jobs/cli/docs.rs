@@ -15,7 +15,7 @@ use std::sync::LazyLock;
 use clap::{Args, CommandFactory as _};
 use loader_pipeline::error::NEXT_LINE;
 
-use self::search::{Hit, Index};
+use self::search::{Found, Hit, Index};
 use self::sections::Section;
 use super::{Cli, examples, out};
 use crate::failure::{Failure, Outcome};
@@ -122,12 +122,12 @@ fn find(query: &str) -> Result<String, Failure> {
     let index = Index::new(&sections);
     let found = index.search(query);
     if let Some(help) = help(query) {
-        return Ok(help + &see_also(&found.hits));
+        return Ok(help + &see_also(&found));
     }
-    let flag = names::in_query(query).unwrap_or_default();
-    let commands = flags::commands_with(&flag);
+    let flag = found.name.as_deref().unwrap_or_default();
+    let commands = flags::commands_with(flag);
     if !commands.is_empty() {
-        return Ok(hits::commands(&flag, &commands) + &see_also(&found.hits));
+        return Ok(hits::commands(flag, &commands) + &see_also(&found));
     }
     if found.hits.is_empty() {
         return Err(not_found(query, &found.unknown, &index));
@@ -137,7 +137,7 @@ fn find(query: &str) -> Result<String, Failure> {
         [] => String::new(),
         words => format!(" (the manual does not mention `{}`)", words.join("` or `")),
     };
-    let list = hits::list(found.hits.iter());
+    let list = hits::list(found.hits.iter(), found.name.as_deref());
     Ok(format!(
         "The best sections for `{}`{unknown}:\n{list}",
         found.words.join(" ")
@@ -145,10 +145,10 @@ fn find(query: &str) -> Result<String, Failure> {
 }
 
 /// Lists the best sections of the manual that add to a command's help, if there are any.
-fn see_also(found: &[Hit]) -> String {
+fn see_also(found: &Found) -> String {
     let repeats_help = |hit: &Hit| [flags::PAGE, "commands"].contains(&hit.section.page);
-    let others = found.iter().filter(|hit| !repeats_help(hit));
-    match hits::list(others.take(3)) {
+    let others = found.hits.iter().filter(|hit| !repeats_help(hit));
+    match hits::list(others.take(3), found.name.as_deref()) {
         list if list.is_empty() => list,
         list => format!("\nSee also:\n{list}"),
     }

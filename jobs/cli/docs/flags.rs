@@ -10,10 +10,24 @@ use super::sections::{self, Section};
 /// The name of that page. It cannot be printed, so a result points to the command's help instead.
 pub(super) const PAGE: &str = "flags";
 
-static TEXT: LazyLock<String> = LazyLock::new(|| {
+/// A command that `--help` lists.
+struct Listed {
+    /// The whole name, such as `topics create`.
+    name: String,
+    about: String,
+    /// The visible arguments, without those that it inherits.
+    arguments: Vec<Arg>,
+}
+
+static COMMANDS: LazyLock<Vec<Listed>> = LazyLock::new(|| {
     let mut cli = Cli::command().disable_help_subcommand(true);
     cli.build();
-    format!("# Commands\n{}", describe("", &cli))
+    list_below("", &cli)
+});
+
+static TEXT: LazyLock<String> = LazyLock::new(|| {
+    let sections = String::from_iter(COMMANDS.iter().map(describe));
+    format!("# Commands\n{sections}")
 });
 
 /// Returns a section for each command, with a table of its arguments.
@@ -24,29 +38,21 @@ pub(super) fn sections() -> impl Iterator<Item = Section> {
 
 /// Returns the whole names of the commands that have the flag, such as `--to`.
 pub(super) fn commands_with(flag: &str) -> Vec<String> {
-    flag.strip_prefix("--")
-        .map_or_default(|long| commands_below(&Cli::command(), long))
+    let Some(long) = flag.strip_prefix("--") else {
+        return Vec::new();
+    };
+    let has_flag = |listed: &&Listed| {
+        listed
+            .arguments
+            .iter()
+            .any(|arg| arg.get_long() == Some(long))
+    };
+    let commands = COMMANDS.iter().filter(has_flag);
+    commands.map(|listed| listed.name.clone()).collect()
 }
 
-/// Returns the names of the commands below `parent` that have the long flag.
-///
-/// The parent must not have been built, or its subcommands would repeat its global flags.
-fn commands_below(parent: &Command, long: &str) -> Vec<String> {
-    let mut names = Vec::new();
-    for command in parent.get_subcommands().filter(|one| !one.is_hide_set()) {
-        let name = command.get_name();
-        let mut shown = command.get_arguments().filter(|arg| !arg.is_hide_set());
-        if shown.any(|arg| arg.get_long() == Some(long)) {
-            names.push(name.to_owned());
-        }
-        let below = commands_below(command, long);
-        names.extend(below.iter().map(|below| format!("{name} {below}")));
-    }
-    names
-}
-
-/// Describes the commands below `parent`, each under its whole name, which begins with `prefix`.
-fn describe(prefix: &str, parent: &Command) -> String {
+/// Lists the visible commands below `parent`, whose whole names begin with `prefix`.
+fn list_below(prefix: &str, parent: &Command) -> Vec<Listed> {
     let is_inherited = |arg: &Arg| {
         let mut above = parent.get_arguments();
         above.any(|other| other.is_global_set() && other.get_id() == arg.get_id())
@@ -56,16 +62,28 @@ fn describe(prefix: &str, parent: &Command) -> String {
         !arg.is_hide_set() && !is_built_in && !is_inherited(arg)
     };
 
-    let section = |command: &Command| {
+    let mut all = Vec::new();
+    for command in parent.get_subcommands().filter(|one| !one.is_hide_set()) {
         let name = format!("{prefix}{}", command.get_name());
+        let below = list_below(&format!("{name} "), command);
         let about = command.get_long_about().or_else(|| command.get_about());
-        let about = about.map(ToString::to_string).unwrap_or_default();
-        let rows = String::from_iter(command.get_arguments().filter(is_shown).map(row));
-        let below = describe(&format!("{name} "), command);
-        format!("\n## {name}\n\n{}\n\n{rows}{below}", one_line(&about))
-    };
-    let commands = parent.get_subcommands().filter(|one| !one.is_hide_set());
-    commands.map(section).collect()
+        all.push(Listed {
+            name,
+            about: about.map(ToString::to_string).unwrap_or_default(),
+            arguments: command.get_arguments().filter(is_shown).cloned().collect(),
+        });
+        all.extend(below);
+    }
+    all
+}
+
+fn describe(command: &Listed) -> String {
+    let rows = String::from_iter(command.arguments.iter().map(row));
+    format!(
+        "\n## {}\n\n{}\n\n{rows}",
+        command.name,
+        one_line(&command.about)
+    )
 }
 
 fn row(arg: &Arg) -> String {

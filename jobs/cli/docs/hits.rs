@@ -11,7 +11,9 @@ const MAX_HITS: usize = 6;
 const LEADING_WORDS: usize = 5;
 
 /// Lists the best sections, each with its heading, a line of context and the command that prints it.
-pub(super) fn list<'a>(hits: impl Iterator<Item = &'a Hit>) -> String {
+///
+/// If a flag or a variable was searched, the context shows that `name`.
+pub(super) fn list<'a>(hits: impl Iterator<Item = &'a Hit>, name: Option<&str>) -> String {
     let entry = |hit: &Hit| {
         let section = hit.section;
         let place = if section.heading == section.title {
@@ -23,7 +25,7 @@ pub(super) fn list<'a>(hits: impl Iterator<Item = &'a Hit>) -> String {
         // A heading that is followed at once by another one has only the text of its subsections.
         let has_body = !section.body.trim().is_empty();
         let text = if has_body { section.body } else { section.text };
-        let context = match &hit.name {
+        let context = match name {
             Some(name) => context(text, |part| names::mentions(part, name).into()),
             None => context(text, |part| count_terms(part, &hit.terms)),
         };

@@ -41,6 +41,8 @@ pub(super) struct Found {
     pub(super) words: Vec<String>,
     /// The words that were left out, because the manual has nothing like them.
     pub(super) unknown: Vec<String>,
+    /// The flag or the variable that was searched, if the manual has it. Every hit then mentions it.
+    pub(super) name: Option<String>,
     /// The best section comes first.
     pub(super) hits: Vec<Hit>,
 }
@@ -49,8 +51,6 @@ pub(super) struct Hit {
     pub(super) section: Section,
     /// The stems that have found the section.
     pub(super) terms: Vec<String>,
-    /// The flag or the variable that was searched, which the section mentions.
-    pub(super) name: Option<String>,
     score: f64,
 }
 
@@ -134,17 +134,15 @@ impl Index {
         hits.retain(|hit| seen.insert(hit.section.address()));
 
         // Keep only the sections that mention the flag or variable. If none does, keep the results for its words.
-        if let Some(name) = names::in_query(query) {
-            let has_name = |hit: &Hit| names::mentions(hit.section.body, &name);
-            if hits.iter().any(has_name) {
-                hits.retain(has_name);
-                hits.iter_mut()
-                    .for_each(|hit| hit.name = Some(name.clone()));
-                known = vec![name];
-            }
+        let has_name = |hit: &Hit, name: &str| names::mentions(hit.section.body, name);
+        let name = names::in_query(query).filter(|name| hits.iter().any(|hit| has_name(hit, name)));
+        if let Some(name) = &name {
+            hits.retain(|hit| has_name(hit, name));
+            known = vec![name.clone()];
         }
         Found {
             words: known,
+            name,
             unknown,
             hits,
         }
@@ -159,7 +157,6 @@ impl Index {
             (score > 0.0).then(|| Hit {
                 section: entry.section,
                 terms: terms.to_vec(),
-                name: None,
                 score,
             })
         };
