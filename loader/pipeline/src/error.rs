@@ -497,11 +497,7 @@ impl Error {
                 "if the topic was ever compacted, set `source.allow_holes = true`; otherwise the log has \
                  lost records; after `mirror resume --accept-gaps`, run once with --accept-gap"
             }
-            Self::TooManyRejected { .. } => {
-                "to publish the good records and keep the others for `logferry retry`, add a `[quarantine]` table to the job; or correct the \
-                 producer or the columns (for old events: `grouping.max_past`, or `records.bad_times = \"keep\"`); or raise \
-                 `limits.max_rejected_percent` (and `limits.max_rejected`, if the job sets it); nothing was published"
-            }
+            Self::TooManyRejected { .. } => return Some(bad_records::remedy_for_many()),
             Self::TooManyGroups { .. } => {
                 "raise `limits.max_groups`, group more coarsely, or narrow the time window in `grouping`"
             }

@@ -1,5 +1,7 @@
 //! Advice on a bad record, by its reason. Only the text of a reason is stored, so that decides.
 
+use super::NEXT_LINE;
+
 /// Returns the change to the job with which such a record becomes a row, if one is known.
 pub(crate) fn correction(reason: &str) -> Option<String> {
     const KEEP: &str = "to keep such records as rows, set `records.bad_times = \"keep\"`";
@@ -48,23 +50,36 @@ pub(super) fn remedy(reason: &str, record: &str) -> String {
     );
     if reason.contains("`[current]`") {
         return format!(
-            "if other columns identify a row, name them in `current.key`; if a table of the database has a new key, set `current.follow_schema = true`\n     {skip}"
+            "if other columns identify a row, name them in `current.key`; if a table of the database has a new key, set `current.follow_schema = true`{NEXT_LINE}{skip}"
         );
     }
     if reason.contains("`[privacy]` withholds") {
         return format!(
             "`[quarantine]` sets nothing aside under `[privacy]`, because a record that cannot be read cannot be masked. To give such records up, set \
              `records.bad_records = \"reject\"` and `limits.max_rejected_percent = 100`; only their offsets are stored, so they are lost once the topic \
-             deletes them\n     {skip}"
+             deletes them{NEXT_LINE}{skip}"
         );
     }
-    let aside = "to set bad records aside for `logferry retry`, add a `[quarantine]` table to the job, unless it has `[current]`. A job with `[privacy]` can only give them up, \
-                 with `records.bad_records = \"reject\"` and up to `limits.max_rejected_percent`";
+    let aside = "to set bad records aside for `logferry retry`, add a `[quarantine]` table to the job; a job with `[current]` cannot have one";
+    let give_up = "a job with `[privacy]` cannot keep bad records; to give them up, set `records.bad_records = \"reject\"`, and \
+                   allow enough of them in `limits.max_rejected_percent`";
     crate::joined(
         correction(reason)
             .as_deref()
             .into_iter()
-            .chain([aside, &skip]),
-        "\n     ",
+            .chain([aside, give_up, &skip]),
+        NEXT_LINE,
     )
+}
+
+/// Returns the ways past a run that has rejected too many records.
+pub(super) fn remedy_for_many() -> String {
+    let ways = [
+        "to publish the good records and keep the others for `logferry retry`, add a `[quarantine]` table to the job",
+        "to load all records, correct the producer or the columns; for old events, raise `grouping.max_past` or set \
+         `records.bad_times = \"keep\"`",
+        "to accept more rejected records, raise `limits.max_rejected_percent`, and `limits.max_rejected` if the job \
+         sets it; nothing was published",
+    ];
+    ways.join(NEXT_LINE)
 }

@@ -3,6 +3,8 @@
 use broker_client::protocol::ids::TopicName;
 use loader_dataset::manifest::GapReason;
 
+use super::NEXT_LINE;
+
 /// A partition that cannot continue from the end of the newest run.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum LostOffsets {
@@ -128,33 +130,46 @@ pub(super) fn lost_remedy(lost: &[LostOffsets]) -> String {
         lost.iter()
             .any(|l| matches!(l, LostOffsets::Broken { reason, .. } if *reason == cause))
     };
-    if lost.iter().any(is_topic_gone) {
-        "remove the topic from `source.topics` if it is gone for good, or from a pattern by `source.exclude`, or retire a job that has no other; its runs are kept, and `logferry restore` brings it back from a raw dataset".to_owned()
+    let is_start_missed = |l: &LostOffsets| matches!(l, LostOffsets::StartMissed { .. });
+
+    // Each possible cause has its own line.
+    let cases: &[&str] = if lost.iter().any(is_topic_gone) {
+        &[
+            "if the topic was lost and the dataset is raw, `logferry restore` brings the topic back",
+            "if it is gone for good, remove it from `source.topics`, or add it to `source.exclude` if a pattern selects it; \
+             its runs are kept",
+            "if the job has no other topic, stop running the job",
+        ]
     } else if lost.iter().any(is_partition_gone) {
-        "if the topic was recreated, run once with --accept-gap, which loads it from its start; otherwise check \
-         `source.continues_cluster`, wait until a copy has the partition, or restore it with `logferry topics grow`"
-            .to_owned()
-    } else if lost
-        .iter()
-        .all(|l| matches!(l, LostOffsets::StartMissed { .. }))
-    {
-        "check that `source.start` belongs to this cluster; to start at the nearest offset of the log instead, run \
-         once with --accept-gap"
-            .to_owned()
+        &[
+            "if the topic was recreated, run once with --accept-gap, which loads it from its start",
+            "if these brokers hold a copy, check `source.continues_cluster`, and wait until the copy has the partition",
+            "otherwise restore the partition with `logferry topics grow`",
+        ]
+    } else if lost.iter().all(is_start_missed) {
+        &[
+            "check that `source.start` belongs to this cluster; to start at the nearest offset of the log instead, run \
+             once with --accept-gap",
+        ]
     } else if has_gap(GapReason::Truncation) {
-        "if these brokers hold a copy that is behind, wait until it has caught up, or finish its `logferry restore`; otherwise run once with \
-         --accept-gap, which goes back to the offset named above and loads all records from there, including \
-         any that the dataset already has"
-            .to_owned()
+        &[
+            "if these brokers hold a copy that is behind, wait until it has caught up, or finish its `logferry restore`",
+            "otherwise run once with --accept-gap, which goes back to the offset named above and loads all records from \
+             there, including any that the dataset already has",
+        ]
     } else if has_gap(GapReason::TopicRecreated) {
-        "if the topic was lost and is still empty, `logferry restore` brings it back from a raw dataset; \
-         if the new log repeats loaded records, run once with --continue-at FILE; in a new cluster, a load without \
-         `source.continues_cluster` prints the offsets. Otherwise run once with --accept-gap, which loads the log from its \
-         start, including any records that the dataset already has"
-            .to_owned()
+        &[
+            "if the topic holds only new records, run once with --accept-gap, which loads all of them from its start",
+            "if it repeats records that the dataset already has, --accept-gap would load them twice; run once with \
+             --continue-at FILE instead, where the file names the first new offset of each partition",
+            "if the topic has moved to a new cluster, load without `source.continues_cluster`, which prints those offsets",
+            "if the topic was lost and is still empty, and the dataset is raw, `logferry restore` brings its records back",
+        ]
     } else {
-        "restore the offsets at the source if you can; to continue without them, run once with \
-         --accept-gap: the manifest records the gap"
-            .to_owned()
-    }
+        &[
+            "restore the offsets at the source if you can; to continue without them, run once with \
+             --accept-gap: the manifest records the gap",
+        ]
+    };
+    cases.join(NEXT_LINE)
 }
