@@ -4,20 +4,19 @@ use std::collections::BTreeMap;
 use std::io;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
+use std::time::Duration;
 
-use broker_common::causes::in_full;
 use broker_common::sync::Mutex;
 use broker_protocol::error_code::ErrorCode;
 use broker_protocol::ids::TopicName;
 use broker_protocol::messages::Request;
 use futures::future::BoxFuture;
-use tokio::time::Instant;
-use tracing::{debug, warn};
+use tracing::debug;
 
-use crate::backoff::{RetryPolicy, WarnThrottle, retry};
+use crate::backoff::{RetryPolicy, retry};
 use crate::config::ClientConfig;
 use crate::connection::ConnectionSettings;
-use crate::error::{Error, ErrorKind, Result};
+use crate::error::{Error, Result};
 use crate::metadata::{Leader, MetadataCache};
 use crate::pool::{ConnectionPool, ConnectionPurpose};
 use crate::read_ahead::ReadAhead;
@@ -35,7 +34,7 @@ pub struct Client {
 #[derive(Debug)]
 pub(crate) struct ClientState {
     pub(crate) config: ClientConfig,
-    bootstrap: Vec<Arc<str>>,
+    pub(crate) bootstrap: Vec<Arc<str>>,
     pub(crate) pool: ConnectionPool,
     pub(crate) metadata: MetadataCache,
     /// Cached coordinator addresses for groups and transactional ids.
@@ -60,6 +59,19 @@ impl Client {
     /// [`Error::WantsTls`], [`Error::NotAuthenticated`] and other security errors; [`Error::Protocol`] if the
     /// peer is not a broker.
     pub fn connect(config: ClientConfig) -> BoxFuture<'static, Result<Self>> {
+        let limit = config.connect_timeout;
+        Self::connect_within(config, limit)
+    }
+
+    /// Like [`Self::connect`], but retries until [`retry_deadline`](ClientConfig::retry_deadline) if that is longer.
+    /// It suits unattended work, which should outlast a restart of the brokers.
+    #[doc(hidden)]
+    pub fn connect_patiently(config: ClientConfig) -> BoxFuture<'static, Result<Self>> {
+        let limit = config.connect_timeout.max(config.retry_deadline);
+        Self::connect_within(config, limit)
+    }
+
+    fn connect_within(config: ClientConfig, limit: Duration) -> BoxFuture<'static, Result<Self>> {
         Box::pin(async move {
             config.validate()?;
             let settings = ConnectionSettings::of(&config).await?;
@@ -80,7 +92,7 @@ impl Client {
                     config,
                 }),
             };
-            client.bootstrap().await?;
+            client.bootstrap(limit).await?;
             Ok(client)
         })
     }
@@ -97,36 +109,6 @@ impl Client {
         .await
     }
 
-    async fn bootstrap(&self) -> Result<()> {
-        let limit = self.inner.config.connect_timeout;
-        let end = Instant::now() + limit;
-        let mut delays = self.policy().delays();
-        let mut warn_throttle = WarnThrottle::default();
-        let mut last = self.unreachable(Arc::new(io::ErrorKind::TimedOut.into()));
-        loop {
-            let Ok(outcome) = tokio::time::timeout_at(end, self.ask_metadata(Some(&[]))).await
-            else {
-                return Err(last);
-            };
-            let error = match outcome {
-                Ok(_) => return Ok(()),
-                Err(error) if error.kind() != ErrorKind::Retriable => return Err(error),
-                Err(error) => error,
-            };
-            debug!(%error, "no bootstrap broker is reachable, retrying");
-            if warn_throttle.is_due() {
-                let error = in_full(&error);
-                warn!(error, "still failing, retrying");
-            }
-            last = error;
-            let next = Instant::now() + delays.next();
-            if next >= end {
-                return Err(last);
-            }
-            tokio::time::sleep_until(next).await;
-        }
-    }
-
     /// Closes all connections, stops all background tasks and waits for them to end. This includes the ranges
     /// and producers of this client and its clones. Pending operations fail with [`Error::Closed`] or
     /// [`Error::Disconnected`]. Dropping the last clone does the same without waiting. Cancel safe.
@@ -139,7 +121,7 @@ impl Client {
         RetryPolicy::of(&self.inner.config)
     }
 
-    fn unreachable(&self, source: Arc<io::Error>) -> Error {
+    pub(crate) fn unreachable(&self, source: Arc<io::Error>) -> Error {
         let all = self.inner.metadata.addresses(&self.inner.bootstrap);
         Error::Unreachable {
             address: Arc::from(all.join(", ")),
@@ -193,10 +175,15 @@ impl Client {
                 }
             }
         }
+        Err(self.none_responded(last))
+    }
+
+    /// Returns the error after all addresses have failed. `last` is that of the last one.
+    pub(crate) fn none_responded(&self, last: Option<Error>) -> Error {
         match last {
-            Some(Error::Unreachable { source, .. }) => Err(self.unreachable(source)),
-            Some(error) => Err(error),
-            None => Err(self.unreachable(Arc::new(io::ErrorKind::AddrNotAvailable.into()))),
+            Some(Error::Unreachable { source, .. }) => self.unreachable(source),
+            Some(error) => error,
+            None => self.unreachable(Arc::new(io::ErrorKind::AddrNotAvailable.into())),
         }
     }
 

@@ -44,6 +44,7 @@ mod admin;
 mod assignment;
 pub mod audit;
 mod backoff;
+mod bootstrap;
 #[doc(hidden)]
 pub mod checkpoints;
 mod client;

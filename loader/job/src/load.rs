@@ -123,7 +123,7 @@ impl Job {
     pub fn load(&self, options: LoadOptions) -> Operation<'_, Report<LoadReport>> {
         Operation::new(move |mut results| async move {
             let job = &self.config;
-            let session = options.session(&self.config)?;
+            let session = options.session(&self.config)?.waiting_for_source();
             let started = Instant::now();
 
             // A failure here does not return, because the metrics and the hook must report it.
@@ -203,7 +203,11 @@ impl Job {
         stores: bool,
     ) -> Operation<'_, Report<(Plan, String)>> {
         Operation::new(move |mut results| async move {
-            let session = options.session(&self.config)?;
+            let mut session = options.session(&self.config)?;
+            if stores {
+                session = session.waiting_for_source();
+            }
+
             let loads = options.loads(self, &session, &mut results.worst).await?;
             for load in &loads {
                 if load.stop.is_cancelled() {

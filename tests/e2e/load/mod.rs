@@ -1,6 +1,7 @@
 //! Loads: their input, their output and their cost.
 
 mod bad_input;
+mod brokers_down;
 mod cases;
 mod daily_use;
 pub(crate) mod filtered_reads;

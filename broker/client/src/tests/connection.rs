@@ -377,6 +377,25 @@ async fn bootstrap_continues_to_the_next_address() {
     assert!(matches!(error, Error::Unreachable { .. }), "{error:?}");
 }
 
+#[tokio::test]
+async fn silent_brokers_do_not_hide_a_later_address() {
+    let silent = Peer::start(|_| Some(Reaction::Ignore)).await;
+    let also_silent = Peer::start(|_| Some(Reaction::Ignore)).await;
+    let (peer, spare) = (Peer::start(|_| None).await, Peer::start(|_| None).await);
+
+    let mut config = peer.config();
+    config.bootstrap = Vec::from([&silent, &also_silent, &peer].map(|one| one.address.clone()));
+    let client = crate::Client::connect(config).await.unwrap();
+    assert_eq!(client.cluster().await.unwrap().brokers.len(), 1);
+    assert_eq!((silent.connections(), peer.connections()), (1, 1));
+
+    // A broker that responds at once is the only one to be contacted.
+    let mut config = peer.config();
+    config.bootstrap.push(spare.address.clone());
+    crate::Client::connect(config).await.unwrap();
+    assert_eq!((peer.connections(), spare.connections()), (2, 0));
+}
+
 #[test]
 fn fetch_response_with_an_impossible_array_does_not_allocate() {
     use broker_protocol::messages::Message;

@@ -279,7 +279,8 @@ impl Load {
         session: &Session,
         place: DatasetLocation,
     ) -> Result<(Driver, Staging), Error> {
-        let client = session.client().await?;
+        let connected = self.stop.run_until_cancelled(session.client()).await;
+        let client = connected.ok_or(Error::Stopped)??;
         let dataset = self
             .open_or_create_dataset(session, &place, &client)
             .await?;

@@ -40,6 +40,7 @@ pub struct Session {
     job: Arc<JobConfig>,
     shared: Arc<SessionResources>,
     pub(super) is_on_yarn: bool,
+    waits_for_source: bool,
 }
 
 #[derive(Debug)]
@@ -92,6 +93,7 @@ impl Session {
             job: Arc::new(job.clone()),
             shared: Arc::new(shared),
             is_on_yarn: false,
+            waits_for_source: false,
         }
     }
 
@@ -118,6 +120,16 @@ impl Session {
             is_on_yarn: true,
             ..self
         })
+    }
+
+    /// Retries the first connection to the source until `source.retry_deadline`, like any later one.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn waiting_for_source(self) -> Self {
+        Self {
+            waits_for_source: true,
+            ..self
+        }
     }
 
     /// Returns a session with the same resources, whose job has the overrides for the dataset at a location.
@@ -159,7 +171,10 @@ impl Session {
     /// # Errors
     /// The error of the session's only attempt to connect.
     pub async fn client(&self) -> Result<Client, broker_client::Error> {
-        let connect = || Client::connect(client_config(self.job()));
+        let connect = || match self.waits_for_source {
+            true => Client::connect_patiently(client_config(self.job())),
+            false => Client::connect(client_config(self.job())),
+        };
         self.shared.client.get_or_init(connect).await.clone()
     }
 

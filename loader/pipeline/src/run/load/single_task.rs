@@ -109,7 +109,7 @@ impl SingleTask {
         if place.store.stat(&staging.done(task)).await?.is_some() {
             return Ok(());
         }
-        let client = Client::connect(planned_client_config(&plan)?).await?;
+        let client = Client::connect_patiently(planned_client_config(&plan)?).await?;
         let found = client.cluster().await?.cluster_id.unwrap_or_default();
         if found != plan.source.cluster_id {
             return Err(Error::WrongCluster {
