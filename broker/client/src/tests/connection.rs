@@ -381,7 +381,8 @@ async fn bootstrap_continues_to_the_next_address() {
 async fn silent_brokers_do_not_hide_a_later_address() {
     let silent = Peer::start(|_| Some(Reaction::Ignore)).await;
     let also_silent = Peer::start(|_| Some(Reaction::Ignore)).await;
-    let (peer, spare) = (Peer::start(|_| None).await, Peer::start(|_| None).await);
+    let peer = Peer::start(|_| None).await;
+    let spare = Peer::start(|_| None).await;
 
     let mut config = peer.config();
     config.bootstrap = Vec::from([&silent, &also_silent, &peer].map(|one| one.address.clone()));
