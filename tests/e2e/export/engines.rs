@@ -129,7 +129,7 @@ fn flights() -> (BTreeMap<i64, Vec<String>>, Vec<String>) {
 }
 
 #[test]
-#[ignore = "Hive 3, Spark 3 and DuckDB read an export of a year of flights. It may take up to 90 minutes. \
+#[ignore = "Hive 3, Spark 3 and DuckDB read an export of a year of flights. It may take up to 120 minutes. \
             Run: tests/long export_flights"]
 fn long_export_flights_are_found_once_and_in_their_hours() {
     let Some(cluster) = Cluster::start("long_export_flights_are_found_once_and_in_their_hours")
